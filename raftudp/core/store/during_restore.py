@@ -39,7 +39,8 @@ def is_release(operation: commands.Operation, keeping: Keeping, store: KeyValueS
     """
 
     def stays(key: bytes) -> bool:
-        if (record := store.records.get(key)) is None:
+        record = store.records.get(key)
+        if record is None:
             return False
         is_held = keeping.has_living_leases and lease_of(record) != 0
         return is_held or has_kept_prefix(key, keeping)
@@ -52,11 +53,12 @@ def is_release(operation: commands.Operation, keeping: Keeping, store: KeyValueS
         case commands.Transaction(_, puts, deletes):
             return not puts and all(map(stays, deletes))
         case keyspace.Txn():
-            return all(
-                isinstance(part, keyspace.DeleteRange) and not part.end and stays(part.key)
-                for part in operation.parts()
-                if isinstance(part, keyspace.PutKey | keyspace.DeleteRange)
-            )
+            for part in operation.parts():
+                if isinstance(part, keyspace.PutKey):
+                    return False
+                if isinstance(part, keyspace.DeleteRange) and (part.end or not stays(part.key)):
+                    return False
+            return True
         case _:
             return False
 
@@ -83,7 +85,9 @@ def is_executed(operation: commands.Operation, *, is_closed: bool) -> bool:
         ):
             return key.startswith(OPEN_PREFIXES)
         case commands.Transaction(expected, puts, deletes):
-            named = [key for key, _ in (*puts, *(expected if is_closed else ()))]
+            named = [key for key, _ in puts]
+            if is_closed:
+                named += [key for key, _ in expected]
             return all(key.startswith(OPEN_PREFIXES) for key in (*named, *deletes))
         case keyspace.Txn():
             return not (is_closed or operation.may_write)

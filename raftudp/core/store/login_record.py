@@ -30,22 +30,29 @@ class LoginRecord:
 
     def counter(self, passwords: Collection[str]) -> int:
         """The highest counter of these password IDs."""
-        return max(
-            (count for key, count in self.counters.items() if key[0] in passwords), default=0
-        )
+        counts = [count for (password, _), count in self.counters.items() if password in passwords]
+        return max(counts, default=0)
 
     def is_signed_out(self, session: int) -> bool:
         """Whether a browser session has signed out. If `signed_out` is full, all sessions older
         than its first one count too, because they may have been dropped from it.
         """
         ended = self.signed_out
-        return session in ended or (len(ended) >= SIGN_OUTS_MAXIMUM and session < ended[0])
+        if session in ended:
+            return True
+        is_full = len(ended) >= SIGN_OUTS_MAXIMUM
+        return is_full and session < ended[0]
 
     def merged(self, other: LoginRecord) -> LoginRecord:
         """Combine two records: the higher of each counter, and the latest sign-outs of both."""
-        higher = {key: max(one, self.counters.get(key, 0)) for key, one in other.counters.items()}
-        sessions = sorted({*self.signed_out, *other.signed_out})[-SIGN_OUTS_MAXIMUM:]
-        return LoginRecord({**self.counters, **higher}, tuple(sessions))
+        counters = dict(self.counters)
+        for key, other_count in other.counters.items():
+            own_count = self.counters.get(key, 0)
+            counters[key] = max(other_count, own_count)
+
+        sessions = sorted({*self.signed_out, *other.signed_out})
+        latest_sessions = sessions[-SIGN_OUTS_MAXIMUM:]
+        return LoginRecord(counters, tuple(latest_sessions))
 
 
 def encode_logins(record: LoginRecord) -> bytes:
@@ -60,11 +67,9 @@ def decode_logins(value: bytes | None) -> LoginRecord:
     """
     with suppress(ValueError, TypeError, LookupError, OverflowError, RecursionError):
         fields = json.loads(value or b"")
-        return LoginRecord(
-            {
-                (str(password), str(file)): int(count)
-                for password, file, count in fields["counters"]
-            },
-            tuple(sorted(map(int, fields["signed_out"]))),
-        )
+        counters = {
+            (str(password), str(file)): int(count) for password, file, count in fields["counters"]
+        }
+        signed_out = sorted(map(int, fields["signed_out"]))
+        return LoginRecord(counters, tuple(signed_out))
     return LoginRecord()

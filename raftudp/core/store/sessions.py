@@ -107,6 +107,7 @@ class Sessions:
         if not is_shallow:
             for client_id in self.by_client:
                 copied.unshare(client_id)
+
         copied.results_count = self.results_count
         copied.call_results = self.call_results.copy()
         copied._call_results_bytes = self._call_results_bytes
@@ -115,7 +116,8 @@ class Sessions:
 
     def unshare(self, client_id: bytes) -> int:
         """Replace a session by a copy of it. Returns the units of work used."""
-        if (session := self.by_client.get(client_id)) is None:
+        session = self.by_client.get(client_id)
+        if session is None:
             return 0
         self.by_client[client_id] = session.copy()
         return 1 + len(session.results) // PASSED_PER_KEY
@@ -224,7 +226,8 @@ class Sessions:
         """
         if not self.by_client:
             return 0
-        return 1 + len(self.by_client.popitem()[1].results) // PASSED_PER_KEY
+        _, session = self.by_client.popitem()
+        return 1 + len(session.results) // PASSED_PER_KEY
 
     def _drop_results_below(self, session: StoredSession, first_incomplete: int) -> None:
         """Drop the results below `first_incomplete`, because the client has them."""
@@ -290,12 +293,15 @@ class FrozenSessions:
         while self._read < len(self._order) and count < results_maximum:
             client_id = self._order[self._read]
             self._read += 1
+
             session = self._saved.pop(client_id, None)
             if session is None:
                 session = self._live[client_id]
                 session.freeze = self._freeze
+
             sessions.append(session.frozen(client_id))
             count += 1 + len(session.results)
+
         return SessionsSlice(tuple(sessions)) if sessions else None
 
 

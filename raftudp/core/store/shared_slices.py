@@ -22,9 +22,15 @@ def shared(arrived: Slice, store: KeyValueStore, restore: PendingRestore | None)
         return known if known == arrived else arrived
     if not (isinstance(arrived, RecordsSlice) and arrived.keys and len(store)):
         return arrived
+
     items = store.records.items_between(arrived.keys[0], arrived.keys[-1] + b"\0")
-    own = {item[0]: item for item in islice(items, 2 * len(arrived.keys))}
-    chosen = [
-        own[item[0]] if own.get(item[0]) == item else item for item in zip(*arrived, strict=True)
-    ]
+    first_items = islice(items, 2 * len(arrived.keys))
+    own_items = {key: (key, record) for key, record in first_items}
+
+    chosen = []
+    for key, record in zip(arrived.keys, arrived.records, strict=True):
+        item = (key, record)
+        if own_items.get(key) == item:
+            item = own_items[key]
+        chosen.append(item)
     return RecordsSlice(*zip(*chosen, strict=True))

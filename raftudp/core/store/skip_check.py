@@ -69,11 +69,13 @@ class SkipCheck(ReplicatedState):
             largest.open(client_id, index)
         elif isinstance(operation, Call | RestoreMachine):
             smallest.admit(command, index)
-            if not isinstance(session := largest.admit(command, index), Result):
+            session = largest.admit(command, index)
+            if not isinstance(session, Result):
                 largest.keep_call_result(index, _LARGEST_RESULT)
                 largest.record(session, sequence, Outcome.ANSWERED, index)
         else:
             self.is_safe = self._copies_agree
             for sessions in (smallest, largest):
-                if not isinstance(session := sessions.admit(command, index), Result):
+                session = sessions.admit(command, index)
+                if not isinstance(session, Result):
                     sessions.record(session, sequence, Outcome.DONE, index)

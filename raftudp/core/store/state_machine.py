@@ -196,10 +196,13 @@ class ReplicatedState:
                 break
             if len(data) > DECODED_BYTES_MAXIMUM:  # unless it is a put, it would be decoded twice
                 break
+
             try:
-                command = (decoded.pop(data, None) if decoded else None) or self._decode(data)
+                kept_command = decoded.pop(data, None) if decoded else None
+                command = kept_command or self._decode(data)
             except DecodeError:
                 break
+
             _, _, sequence, _, operation = command
             if type(operation) is not Put and type(operation) is not PlainPut:
                 self._keep_decoded(data, command)
@@ -250,7 +253,7 @@ class ReplicatedState:
         except DecodeError:
             pass  # it changes nothing
 
-        if command and 0 < self._skipped < index and type(command[4]) in _FOR_MACHINES:
+        if command and 0 < self._skipped < index and type(command.operation) in _FOR_MACHINES:
             self._sessions.admit(command, index)  # later writes of keys depend on the session
             command = None
 
@@ -259,7 +262,8 @@ class ReplicatedState:
             if command is None:
                 result = Result(Outcome.INVALID, index)
             else:
-                if work := work_of(decoding_work(command[4]), size_bytes):
+                work = work_of(decoding_work(command.operation), size_bytes)
+                if work:
                     yield work
                 result = yield from self._apply(command, index)
         except MachineOutOfMemory as error:
@@ -286,8 +290,10 @@ class ReplicatedState:
 
     def refuses(self, operation: Operation) -> bool:
         """Whether the operation would get the outcome RESTORING now."""
-        if (restore := self.restore) is None:
+        restore = self.restore
+        if restore is None:
             return False
+
         if key := revoked_token(operation):
             return not restore.can_revoke(key)
         if is_executed(operation, is_closed=restore.is_closed):
@@ -408,12 +414,17 @@ class ReplicatedState:
         slices = self.own_machine.slices()
         if not slices:
             return None
-        return b"".join([*(each.data for each in slices), *self._sessions.call_results.values()])
+
+        pieces = [piece.data for piece in slices]
+        results = self._sessions.call_results.values()
+        return b"".join([*pieces, *results])
 
     def call_answer(self, revision: int) -> CallAnswer | None:
         """The answer to the Call that was executed at this log index. None if it was dropped."""
         result = self._sessions.call_results.get(revision)
-        return None if result is None else CallAnswer(CallStatus(result[0]), result[1:])
+        if result is None:
+            return None
+        return CallAnswer(CallStatus(result[0]), result[1:])
 
     def has_session(self, client_id: bytes, opened_at: int) -> bool:
         """Whether the session exists. False if it has expired."""
@@ -438,9 +449,12 @@ class ReplicatedState:
         digest.add_sessions(session.frozen(client_id) for client_id, session in self._sessions)
         for content in self._machine_slices():
             digest.add(content)
+
         digest.add(self.store.all_records())
         digest.add(self.ttls.all_records())
-        digest.add(LeasesSlice(*self.store.leases.times.all_records()[1:]))
+        leases = self.store.leases.times.all_records()
+        digest.add(LeasesSlice(leases.keys, leases.records))
+
         for later in (*self._restore_slices(), *self._clock_slices()):
             digest.add(later)
         digest.add(RevisionsSlice(self.store.revisions, self.store.changed_at))
@@ -457,12 +471,15 @@ class ReplicatedState:
         sessions and the log's clock.
         """
         assert not self.is_applying, "the state is between two indexes"
+
+        machine_slices = iter(self.own_machine.slices()) if only_data else self._machine_slices()
+        after_leases = () if only_data else (*self._restore_slices(), *self._clock_slices())
         return FrozenState(
             self.store,
             self._sessions,
-            iter(self.own_machine.slices()) if only_data else self._machine_slices(),
+            machine_slices,
             self._parts.frozen(),
-            () if only_data else (*self._restore_slices(), *self._clock_slices()),
+            after_leases,
             only_data=only_data,
             index=self.last_applied,
             level=self.level,
@@ -474,11 +491,12 @@ class ReplicatedState:
         return chain(self.own_machine.slices(), _call_results_slices(results))
 
     def _restore_slices(self) -> Sequence[RestoreSlice | RestoreBlock]:
-        if (restore := self.restore) is None:
+        restore = self.restore
+        if restore is None:
             return ()
-        head = RestoreSlice(
-            restore.begin, restore.begun_at, restore.is_closed, tuple(restore.revoked)
-        )
+
+        revoked = tuple(restore.revoked)
+        head = RestoreSlice(restore.begin, restore.begun_at, restore.is_closed, revoked)
         return [head, *restore.blocks.values()]
 
     def _clock_slices(self) -> Sequence[ClockSlice]:
@@ -503,7 +521,8 @@ class ReplicatedState:
             case TtlsSlice():
                 self.ttls.load(loaded)
             case LeasesSlice():
-                self.store.leases.times.load(TtlsSlice(0, *loaded))
+                times = TtlsSlice(latest_token=0, keys=loaded.names, records=loaded.records)
+                self.store.leases.times.load(times)
             case RestoreSlice():
                 self.restore = PendingRestore(*loaded)
             case RestoreBlock():
@@ -527,7 +546,8 @@ class ReplicatedState:
         if has_versions:
             self.store.begin_counting_versions()
 
-        self.store.finish_loading(self.store.changed_at if has_versions else index)
+        changed_at = self.store.changed_at if has_versions else index
+        self.store.finish_loading(changed_at)
         self.own_machine.finish_loading()
         self.last_applied = index
         self._set_level(level)
@@ -535,6 +555,7 @@ class ReplicatedState:
     def swap(self, other: ReplicatedState) -> None:
         """Swap the complete state with `other`, in constant time. Neither may be frozen."""
         assert not self._sessions.is_frozen and not other._sessions.is_frozen
+
         self.last_applied, other.last_applied = other.last_applied, self.last_applied
         self.is_applying, other.is_applying = other.is_applying, self.is_applying
         self.level, other.level = other.level, self.level
@@ -574,8 +595,10 @@ class ReplicatedState:
             outcome = Outcome.RESTORING  # the session keeps it, so no late copy is executed
         elif is_short(operation):
             outcome = yield from short_commands.execute(self.keyspace, operation, index)
-            if self.restore is not None and (key := revoked_token(operation)):
-                self.restore.revoke(key)
+            if self.restore is not None:
+                token_key = revoked_token(operation)
+                if token_key:
+                    self.restore.revoke(token_key)
         elif is_keyspace_operation(operation):
             if self.restore is not None and type(operation) is AdvanceEpoch:
                 operation = beyond_lost_switch(operation, self.store.revisions, self.restore, index)
@@ -623,6 +646,7 @@ class ReplicatedState:
             status, data = machine.apply(operation.command)
         else:
             status, data = machine.restore(operation)
+
         self._sessions.keep_call_result(index, bytes((status,)) + data)
         return Outcome.ANSWERED
 
@@ -654,8 +678,9 @@ class ReplicatedState:
         if begin.machine and (self._skipped or saved_by != self.own_machine.in_use):
             return Outcome.WRONG_MACHINE
 
+        was_closed = self.restore is not None and self.restore.is_closed
         is_closed = (
-            (begin.expects_empty or (self.restore is not None and self.restore.is_closed))
+            (begin.expects_empty or was_closed)
             and not has_data(self.store, begin.source)
             and (not begin.machine or self.own_machine.is_new())
         )
@@ -678,9 +703,14 @@ class ReplicatedState:
         begin = restore.begin
         machine = None
         if begin.machine:
-            pieces = [one.data for one in (yield from restore.slices_of(MachineSlice))]
+            machine_slices = yield from restore.slices_of(MachineSlice)
+            if self._skipped:
+                return Outcome.WRONG_MACHINE
+
+            pieces = [piece.data for piece in machine_slices]
             saved_by = UseMachine(begin.machine, begin.machine_version)
-            if self._skipped or (machine := self.own_machine.loaded(saved_by, pieces)) is None:
+            machine = self.own_machine.loaded(saved_by, pieces)
+            if machine is None:
                 return Outcome.WRONG_MACHINE
 
         store = yield from Switch(self.store, restore, switch, index).build()
@@ -689,6 +719,7 @@ class ReplicatedState:
 
         prefixes = () if restore.is_closed else begin.keeping.prefixes
         self.kept_changes = KeptChanges(self.store, prefixes, index) if prefixes else None
+
         self.dropped.add(self.store)
         self.store = store
         self.keyspace.continue_with(store)
@@ -706,6 +737,7 @@ def _call_results_slices(results: dict[int, bytes]) -> Iterator[CallResultsSlice
     """Cut the results into slices of limited size."""
     revisions: list[int] = []
     size_bytes = 0
+
     for revision, result in results.items():
         revisions.append(revision)
         size_bytes += len(result) + REVISION_BYTES
@@ -713,6 +745,7 @@ def _call_results_slices(results: dict[int, bytes]) -> Iterator[CallResultsSlice
             yield CallResultsSlice(revisions, [results[each] for each in revisions])
             revisions = []
             size_bytes = 0
+
     if revisions:
         yield CallResultsSlice(revisions, [results[each] for each in revisions])
 
@@ -768,22 +801,28 @@ class FrozenState:
         work.
         """
         if self._with_sessions:
-            if (sessions := self._frozen_sessions.read(SNAPSHOT_SLICE_RESULTS)) is not None:
+            sessions = self._frozen_sessions.read(SNAPSHOT_SLICE_RESULTS)
+            if sessions is not None:
                 return sessions
-        if (extra := next(self._extra, None)) is not None:
+
+        extra = next(self._extra, None)
+        if extra is not None:
             return extra
 
         records = self._frozen_keys.read(SNAPSHOT_SLICE_BYTES)
         if records is not None:
             return records
+
         if self._frozen_ttls is not None:
             ttls = self._frozen_ttls.read(SNAPSHOT_SLICE_BYTES)
             if ttls is not None:
                 return ttls
+
         if self._frozen_leases is not None:
             leases = self._frozen_leases.read(SNAPSHOT_SLICE_BYTES)
             if leases is not None:
                 return LeasesSlice(leases.keys, leases.records)
+
         return self._last.popleft() if self._last else None
 
     def release(self) -> None:

@@ -46,7 +46,9 @@ def first_level_of(operation: Operation) -> int:
     `exceeds_old_limits` checks the size, and `core.store.commands.level_of` covers the levels above
     6.
     """
-    if (type(operation) is Txn or type(operation) is RevokeLease) and operation.within is not None:
+    if type(operation) is Txn and operation.within is not None:
+        return ONE_REVISION
+    if type(operation) is RevokeLease and operation.within is not None:
         return ONE_REVISION
     if type(operation) is RestoreKey and (operation.ttl_ms or operation.mod_revision):
         return ONE_REVISION
@@ -76,7 +78,8 @@ def _has_large_field(part: object) -> bool:
     comparison or step of a transaction.
     """
     if type(part) is Txn:
-        return any(map(_has_large_field, (*part.compares, *part.success, *part.failure)))
+        elements = (*part.compares, *part.success, *part.failure)
+        return any(map(_has_large_field, elements))
 
     key_maximum = KEY_BYTES_OLD
     value_maximum = VALUE_BYTES_OLD
@@ -93,6 +96,8 @@ def _has_large_field(part: object) -> bool:
     if type(part) is PutWithTtl and part.token_minimum is not None:
         if len(part.value) + TOKEN_BYTES_MAXIMUM > value_maximum:
             return True
-    return max(map(len, keys), default=0) > key_maximum or any(
-        type(value) is bytes and len(value) > value_maximum for value in values
-    )
+
+    longest_key_bytes = max(map(len, keys), default=0)
+    if longest_key_bytes > key_maximum:
+        return True
+    return any(type(value) is bytes and len(value) > value_maximum for value in values)

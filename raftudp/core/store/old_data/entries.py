@@ -38,6 +38,7 @@ class CommandParts:
             self.term = term
             self._size_bytes = 0
             self._parts = []
+
         self._size_bytes += len(data)
         if self._size_bytes <= format_at(level).command_bytes_maximum:
             self._parts.append(data)
@@ -57,6 +58,7 @@ class CommandParts:
             if not whole._parts:
                 raise DecodeError("the command is too large")
             data = b"".join(whole._parts)
+
         command = decode(data)
         if not is_valid_at(level, command.operation, len(data)):
             raise DecodeError("not a command of this feature level")

@@ -96,11 +96,22 @@ class BeginRestore(NamedTuple):
         """Return the command's fields as a flat tuple, for logs, snapshots and digests. A default
         `keeping` is omitted, because feature level 7 does not have that field.
         """
+        without_keeping = self[:-1]
+        if self.keeping == NOTHING_KEPT:
+            return without_keeping
+
         leases, prefixes = self.keeping
-        return self[:-1] if self.keeping == NOTHING_KEPT else (*self[:-1], leases, *prefixes)
+        return (*without_keeping, leases, *prefixes)
 
 
-PLACEHOLDER: Final = BeginRestore(1, "a backup", Source.OTHER_CLUSTER, 0, 0, expects_empty=True)
+PLACEHOLDER: Final = BeginRestore(
+    restore_id=1,
+    name="a backup",
+    source=Source.OTHER_CLUSTER,
+    keys=0,
+    memory_bytes=0,
+    expects_empty=True,
+)
 """The `BeginRestore` that a leader appends before it opens a cluster for a restore, so that reads
 and writes of data are refused. The client's own `BeginRestore` replaces it.
 """

@@ -30,15 +30,22 @@ class KeptChanges:
         replaced store.
         """
 
+        kept = [interval for prefix in prefixes for interval in USER_KEYS.of_prefix(prefix)]
         self._intervals: list[Interval] = []
-        for start, end in sorted(one for prefix in prefixes for one in USER_KEYS.of_prefix(prefix)):
-            if not self._intervals or end > self._intervals[-1][1]:
+        covered_end = None
+        for start, end in sorted(kept):
+            if covered_end is None or end > covered_end:
                 self._intervals.append((start, end))
+                covered_end = end
 
     def covers(self, intervals: Sequence[Interval]) -> bool:
         """Whether each of the intervals lies within a prefix that the restore has kept."""
         for start, end in intervals:
-            at = bisect_right(self._intervals, start, key=itemgetter(0))
-            if not at or end > self._intervals[at - 1][1]:
+            following = bisect_right(self._intervals, start, key=itemgetter(0))
+            if following == 0:
+                return False
+
+            _, kept_end = self._intervals[following - 1]
+            if end > kept_end:
                 return False
         return True

@@ -29,7 +29,9 @@ def is_kept(key: bytes, source: Source, *, has_ttl: bool) -> bool:
     """Whether a restore keeps a present key below `raftudp/`. A snapshot of etcd has no such keys,
     so its restore keeps them all.
     """
-    return key.startswith(RESERVED_PREFIX if has_ttl or source is Source.ETCD else OPEN_PREFIXES)
+    if has_ttl or source is Source.ETCD:
+        return key.startswith(RESERVED_PREFIX)
+    return key.startswith(OPEN_PREFIXES)
 
 
 def has_kept_prefix(key: bytes, keeping: Keeping) -> bool:
@@ -61,7 +63,9 @@ def _is_queue_place(key: bytes, lease: int) -> bool:
 def has_data(store: KeyValueStore, source: Source) -> bool:
     """Whether the store has keys that a restore may replace."""
     view = USER_KEYS if source is Source.ETCD else _DATA_KEYS
-    return any(key is not None for key in starmap(store.records.first_between, view.of_prefix(b"")))
+    intervals = view.of_prefix(b"")
+    first_keys = starmap(store.records.first_between, intervals)
+    return any(key is not None for key in first_keys)
 
 
 def merged_access(key: bytes, present: bytes, saved: bytes) -> bytes:
@@ -71,7 +75,8 @@ def merged_access(key: bytes, present: bytes, saved: bytes) -> bytes:
     """
     if not key.startswith(LOGIN_RECORD_PREFIX):
         return present
-    return encode_logins(_logins(present).merged(_logins(saved)))
+    merged = _logins(present).merged(_logins(saved))
+    return encode_logins(merged)
 
 
 def _logins(value: bytes) -> LoginRecord:

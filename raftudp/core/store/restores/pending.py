@@ -132,15 +132,20 @@ class PendingRestore:
         """
         if len(self.blocks) != count or max(self.blocks, default=-1) >= count:
             return False
-        last: dict[type, bytes] = {}
+
+        last_keys: dict[type, bytes] = {}
         for number in range(count):
-            for one in self.blocks[number].slices:
-                if not isinstance(one, MachineSlice) and one.records:
-                    keys = one.keys if isinstance(one, RecordsSlice | TtlsSlice) else one.names
-                    if type(one) in last and keys[0] <= last[type(one)]:
-                        return False
-                    last[type(one)] = keys[-1]
-            yield 1 + len(self.blocks[number].slices)
+            slices = self.blocks[number].slices
+            for one in slices:
+                if isinstance(one, MachineSlice) or not one.records:
+                    continue
+
+                kind = type(one)
+                keys = one.keys if isinstance(one, RecordsSlice | TtlsSlice) else one.names
+                if kind in last_keys and keys[0] <= last_keys[kind]:
+                    return False
+                last_keys[kind] = keys[-1]
+            yield 1 + len(slices)
         return True
 
     def slices_of[SliceT: DataSlice](self, kind: type[SliceT]) -> Stepwise[list[SliceT]]:
@@ -162,5 +167,6 @@ class PendingRestore:
         is left.
         """
         if self.blocks:
-            return 1 + self.blocks.popitem()[1].records // PASSED_PER_KEY
+            _, block = self.blocks.popitem()
+            return 1 + block.records // PASSED_PER_KEY
         return 0 if self.new_store is None else self.new_store.free_some()

@@ -58,14 +58,18 @@ def revisions_after(
     begin = restore.begin
     source = begin.source
     saved = max(begin.revision, restore.highest_revision)
+
     # The same cluster is behind its backup if it was started from older copies of its disks.
     if source is not Source.SAME_CLUSTER or saved >= index + present.offset:
         lead = ETCD_LEAD if source is Source.ETCD else STEP
         # The backup's cluster may have been recovered later. That puts revisions ahead of the time
         # of day, by one step for each recovery epoch.
         minimum = max(saved + lead, clock_revision) + STEP * (begin.epoch + 1)
-        present = present.advanced(index, min(minimum, REVISION_MINIMUM_MAXIMUM), present.epoch)
-    return present.after_restore(index, begin.revision if source is Source.ETCD else 0)
+        minimum = min(minimum, REVISION_MINIMUM_MAXIMUM)
+        present = present.advanced(index, minimum, present.epoch)
+
+    etcd_revision = begin.revision if source is Source.ETCD else 0
+    return present.after_restore(index, etcd_revision)
 
 
 def beyond_lost_switch(
@@ -79,8 +83,9 @@ def beyond_lost_switch(
     """
     clock_revision = advance.minimum - STEP * advance.epoch
     by_clock = index + revisions_after(present, restore, clock_revision, index).offset
+
     # Where the time of day has no say, steps leave room for the writes after the switch.
-    switched = revisions_after(present, restore, 0, index)
+    switched = revisions_after(present, restore, clock_revision=0, index=index)
     revision = index + switched.advanced(index, by_clock, advance.epoch).offset
     return advance._replace(minimum=max(advance.minimum, revision))
 
@@ -91,23 +96,30 @@ def work_of_switch(present: KeyValueStore, restore: PendingRestore) -> int:
     """
     keeping = restore.begin.keeping
     leases = present.leases
-    kept = sum(present.records.count_roughly(one, prefix_end(one)) for one in keeping.prefixes)
+
+    kept_count = 0
+    for prefix in keeping.prefixes:
+        kept_count += present.records.count_roughly(prefix, prefix_end(prefix))
     if keeping.has_living_leases:
-        kept += len(leases.times) + len(leases.index)
-    return work_of(CHANGE_WORK * (1 + kept) + restore.keys, restore.memory_bytes)
+        kept_count += len(leases.times) + len(leases.index)
+
+    return work_of(CHANGE_WORK * (1 + kept_count) + restore.keys, restore.memory_bytes)
 
 
 def keeps_rights(present: KeyValueStore, restore: PendingRestore, key: bytes) -> bool:
     """Whether the switch leaves a key with `RIGHTS_PREFIXES` with its present value, or absent."""
     item = present.get(key)
     saved = restore.saved_rights.get(key)
+
     if key in restore.revoked:
         return True
     if item is None:
         return saved is None
     if saved == item.value:
         return True
-    if not is_kept(key, restore.begin.source, has_ttl=_has_ttl(present, key)):
+
+    has_ttl = _has_ttl(present, key)
+    if not is_kept(key, restore.begin.source, has_ttl=has_ttl):
         return False
     return saved is None or merged_access(key, item.value, saved) == item.value
 
@@ -153,7 +165,8 @@ class Switch:
         for one in restore.take_slices():
             if isinstance(one, RecordsSlice):
                 for part in _in_steps(one):
-                    yield self._load(part, leased_keys(*part) if restore.has_leases(one) else [])
+                    leased = leased_keys(*part) if restore.has_leases(one) else []
+                    yield self._load(part, leased)
             yield 1
         while times_to_live:
             yield from self._end_unused(times_to_live.pop().keys)
@@ -175,7 +188,10 @@ class Switch:
         if self._source is Source.SAME_CLUSTER and keys:
             written = self._with_unchanged(keys, written)
         self._new.load(RecordsSlice(keys, written), may_have_leases=bool(leased))
-        return work_of(SEEK_WORK + len(saved.keys) + 2 * len(leased), sum(map(len, records)))
+
+        keys_work = SEEK_WORK + len(saved.keys) + 2 * len(leased)
+        records_bytes = sum(map(len, records))
+        return work_of(keys_work, records_bytes)
 
     def _without_ended(self, saved: RecordsSlice, leased: list[tuple[bytes, int]]) -> RecordsSlice:
         """Return the backup's slice without the keys that are not restored: locks, process records,
@@ -183,15 +199,17 @@ class Switch:
         """
         new = self._new
         keys = saved.keys
+        first_key = keys[0]
+        last_key = keys[-1]
         keeping = self._keeping
 
         ended = {key for key, lease in leased if not self._returns(key, lease)}
-        if any(keys[0][: len(prefix)] <= prefix <= keys[-1] for prefix in keeping.prefixes):
+        if any(first_key[: len(prefix)] <= prefix <= last_key for prefix in keeping.prefixes):
             ended |= {key for key in keys if has_kept_prefix(key, keeping)}
         if ended:
             self._new.note_difference_from_snapshot()
 
-        if keys[0] < _RESERVED_END and keys[-1] >= RESERVED_PREFIX:
+        if first_key < _RESERVED_END and last_key >= RESERVED_PREFIX:
             ended |= {key for key in keys if key.startswith(RESERVED_PREFIX) and _has_ttl(new, key)}
             ended.update(filter(self._restore.revoked.__contains__, keys))
 
@@ -216,9 +234,12 @@ class Switch:
         present = self._present
         new = self._new
         chosen = earlier_if_same(present.records.get_sorted(keys), written)
+
         interval = keys[0], keys[-1] + b"\0"
-        if all(one.ttls.records.first_between(*interval) is None for one in (present, new)):
+        first_timed_keys = (store.ttls.records.first_between(*interval) for store in (present, new))
+        if all(key is None for key in first_timed_keys):
             return chosen
+
         return [
             record if _has_ttl(present, key) == _has_ttl(new, key) else changed
             for key, record, changed in zip(keys, chosen, written, strict=True)
@@ -237,11 +258,13 @@ class Switch:
         """
         present = self._present
         new = self._new
+
         for key, record in present.records.items_between(RESERVED_PREFIX, _RESERVED_END):
             time_to_live = present.ttls.records.get(key)
             is_revoked = key in self._restore.revoked  # in a full store, its record is emptied
             if is_revoked or is_kept(key, self._source, has_ttl=time_to_live is not None):
-                new.adopt(key, (yield from self._with_saved_endings(key, record)))
+                kept_record = yield from self._with_saved_endings(key, record)
+                new.adopt(key, kept_record)
                 if time_to_live is not None:
                     new.ttls.records.put(key, time_to_live)
             yield CHANGE_WORK
@@ -262,7 +285,8 @@ class Switch:
             entries, _, has_more = present.leases.index.page(entry)
             for entry in entries:
                 key = entry[LEASE_ID_BYTES:]
-                if (record := present.records.get(key)) is not None and lease_of(record):
+                record = present.records.get(key)
+                if record is not None and lease_of(record):
                     self._keep(key, record)
                 yield CHANGE_WORK
 
@@ -273,8 +297,10 @@ class Switch:
             yield SEEK_WORK
             for key, record in present.records.items_between(*interval):
                 self._keep(key, record)
+
                 name = lease_name(lease_of(record))
-                if (time_to_live := present.leases.times.records.get(name)) is not None:
+                time_to_live = present.leases.times.records.get(name)
+                if time_to_live is not None:
                     self._new.leases.times.records.put(name, time_to_live)
                 yield CHANGE_WORK
 
@@ -285,7 +311,9 @@ class Switch:
         new = self._new
         new.adopt(key, record)
         new.ttls.end(key)
-        if (time_to_live := self._present.ttls.records.get(key)) is not None:
+
+        time_to_live = self._present.ttls.records.get(key)
+        if time_to_live is not None:
             new.ttls.records.put(key, time_to_live)
         self._new.note_difference_from_snapshot()
 
@@ -296,12 +324,15 @@ class Switch:
         saved = self._new.get(key) if key.startswith(LOGIN_RECORD_PREFIX) else None
         if saved is None:
             return present
+
         value = present[head_bytes(present) :]
         merged = merged_access(key, value, saved.value)
-        yield 2 * CHANGE_WORK + max(len(value), len(saved.value)) // _MERGED_BYTES_PER_KEY
+        larger_bytes = max(len(value), len(saved.value))
+        yield 2 * CHANGE_WORK + larger_bytes // _MERGED_BYTES_PER_KEY
+
         if merged == value or len(merged) > VALUE_BYTES_MAXIMUM:
             return present
-        return next_record(present, merged, self._index, self._new.revisions.offset, 0)
+        return next_record(present, merged, self._index, self._new.revisions.offset, lease=0)
 
 
 def _in_steps(saved: RecordsSlice) -> Iterator[RecordsSlice]:

@@ -26,7 +26,9 @@ class MachineJournal:
         self.steps: list[bytes | UseMachine] = []
         """Commands and changes of the version, in order."""
         self.is_complete = True
-        self._free_bytes = max(BYTES_MINIMUM, sum(map(len, saved or ())))
+
+        saved_bytes = sum(map(len, saved or ()))
+        self._free_bytes = max(BYTES_MINIMUM, saved_bytes)
 
     @property
     def is_full(self) -> bool:
@@ -36,7 +38,8 @@ class MachineJournal:
     def add(self, step: bytes | UseMachine) -> None:
         """Record what the machine has executed."""
         self.steps.append(step)
-        self._free_bytes -= COMMAND_OVERHEAD_BYTES + (len(step) if isinstance(step, bytes) else 0)
+        command_bytes = len(step) if isinstance(step, bytes) else 0
+        self._free_bytes -= COMMAND_OVERHEAD_BYTES + command_bytes
 
     def discard(self) -> None:
         """Free the memory of a full journal, because the state can't be saved."""

@@ -127,9 +127,11 @@ class OwnMachine:
             self._restored = []
         if piece.number != len(self._restored):
             return CallAnswer(CallStatus.REJECTED, b"another restore has begun")
+
         if not piece.version:
             self._restored.append(piece.data)
             return CallAnswer(CallStatus.DONE, RESTORED)
+
         try:
             answer = self._replace(piece)
         except MemoryError as error:
@@ -202,7 +204,9 @@ class OwnMachine:
                 self._results.update(piece)
         elif leader.with_state:
             self._has_all_results = False  # the others may be able to save theirs
-        self.compared = index, self._results.digest() if self._has_all_results else b""
+
+        new_digest = self._results.digest() if self._has_all_results else b""
+        self.compared = (index, new_digest)
 
         self._results = hashlib.sha256()
         self._has_all_results = True
@@ -243,9 +247,11 @@ class OwnMachine:
         """
         if self.in_use is None:
             return ()
-        pieces = self._save()
-        restored = [MachineSlice(self.in_use.name, 0, piece) for piece in self._restored]
-        return [*(MachineSlice(*self.in_use, piece) for piece in pieces), *restored]
+
+        name, version = self.in_use
+        saved = [MachineSlice(name, version, piece) for piece in self._save()]
+        restored = [MachineSlice(name, version=0, data=piece) for piece in self._restored]
+        return [*saved, *restored]
 
     def load(self, loaded: MachineSlice) -> None:
         """Collect one slice of the machine's state from a snapshot, for `finish_loading`."""

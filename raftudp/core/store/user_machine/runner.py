@@ -89,6 +89,7 @@ class MachineRunner:
             self._object = None
             clear_frames(error.__traceback__)  # they refer to the object, and to what it allocated
             raise MachineOutOfMemory(self.latest.name) from error
+
         if self._journal.is_full:
             try:
                 self.save()
@@ -120,7 +121,8 @@ class MachineRunner:
 
     def _failure(self, method: str, error: BaseException) -> CallAnswer:
         kind = type(error).__name__
-        self._report(method, error if isinstance(error, Exception) else RuntimeError(kind))
+        reported = error if isinstance(error, Exception) else RuntimeError(kind)
+        self._report(method, reported)
         return CallAnswer(CallStatus.FAILED, kind.encode())
 
     @property
@@ -164,10 +166,12 @@ class MachineRunner:
         try:
             new = self._new()
             new.use(version)
+
             present = b"".join(self.save())
-            wanted = expected or _sha256(b"".join(new.save()))
-            if present != data and _sha256(present) != wanted:
+            wanted_digest = expected or _sha256(b"".join(new.save()))
+            if present != data and _sha256(present) != wanted_digest:
                 return CallAnswer(CallStatus.DONE, CHANGED)
+
             new.load([data])
         except MachineError as error:
             if isinstance(error.__cause__, MemoryError):
@@ -256,11 +260,14 @@ class MachineRunner:
         try:
             saved = self._machine.save()
             whole = saved if isinstance(saved, bytes) else b"".join(saved)
-            step = SNAPSHOT_SLICE_BYTES
-            pieces = [whole[start : start + step] for start in range(0, len(whole), step)] or [b""]
+            starts = range(0, len(whole), SNAPSHOT_SLICE_BYTES)
+            pieces = [whole[start : start + SNAPSHOT_SLICE_BYTES] for start in starts]
         except Exception as error:
             self._report("save", error)
             raise _failed(self.latest, "save", error) from error
+
+        if not pieces:
+            pieces = [b""]
         self._journal = MachineJournal(self._version, pieces)
         return pieces
 
