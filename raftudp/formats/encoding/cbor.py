@@ -74,7 +74,8 @@ def _encode_object(encoder: cbor2.CBOREncoder, value: Any) -> None:
     """Encode an object, such as a membership, as the tuple of its `__match_args__` fields. cbor2
     calls this hook for types that it doesn't know.
     """
-    encoder.encode(tuple([getattr(value, name) for name in value.__match_args__]))
+    fields = [getattr(value, name) for name in value.__match_args__]
+    encoder.encode(tuple(fields))
 
 
 @lru_cache(_CACHED_MAXIMUM)

@@ -66,19 +66,29 @@ def array_of(check: Check, length_maximum: int) -> Form:
     annotation = Annotated[array, limit]  # type: ignore[valid-type]  # it is built at run time
     if finish is None:
         return Form(annotation)
-    return Form(annotation, lambda elements: tuple(map(finish, elements)))
+
+    def finish_each(elements: tuple[Any, ...]) -> tuple[Any, ...]:
+        return tuple(map(finish, elements))
+
+    return Form(annotation, finish_each)
 
 
 def either(*forms: Form) -> Form:
     """One of several forms that differ in their type, and need no further check."""
     assert not any(form.finish for form in forms), "msgspec doesn't say which form it took"
-    return Form(reduce(or_, [form.annotation for form in forms]))
+    annotations = [form.annotation for form in forms]
+    return Form(reduce(or_, annotations))
 
 
 def tagged(*records: Form) -> Form:
     """One of several forms of `exact_record` that differ in their tag."""
     finishes: dict[Any, Any] = dict(records)
-    return Form(reduce(or_, finishes), lambda converted: finishes[type(converted)](converted))
+
+    def finish_by_type(converted: Any) -> Any:
+        finish = finishes[type(converted)]
+        return finish(converted)
+
+    return Form(reduce(or_, finishes), finish_by_type)
 
 
 def or_none(check: Check) -> Form:
@@ -86,7 +96,11 @@ def or_none(check: Check) -> Form:
     annotation, finish = _form_of(check)
     if finish is None:
         return Form(annotation | None)
-    return Form(annotation | None, lambda value: None if value is None else finish(value))
+
+    def finish_unless_none(value: Any) -> Any:
+        return None if value is None else finish(value)
+
+    return Form(annotation | None, finish_unless_none)
 
 
 def or_empty(check: Decode[str]) -> Decode[str]:
@@ -141,7 +155,9 @@ def _record[RecordT: tuple[Any, ...]](
                 values[place] = finish(values[place])
         return make(kind, values)
 
-    return Form(defstruct(kind.__name__.lstrip("_"), fields, array_like=True, **options), named)
+    struct_name = kind.__name__.lstrip("_")
+    struct = defstruct(struct_name, fields, array_like=True, **options)
+    return Form(struct, named)
 
 
 def decoder[T](form: Form, rules: Decode[T] | None = None) -> Decode[Any]:
@@ -156,7 +172,9 @@ def decoder[T](form: Form, rules: Decode[T] | None = None) -> Decode[Any]:
             converted = convert(value, annotation, builtin_types=_AS_THEY_ARE)
         except ValidationError as error:
             raise DecodeError(f"not a valid {annotation.__name__}: {error}") from None
-        return named(converted) if rules is None else rules(named(converted))
+
+        decoded = named(converted)
+        return decoded if rules is None else rules(decoded)
 
     return decode
 

@@ -68,10 +68,13 @@ def begin_from(value: object) -> BeginRestore:
     fields = array_up_to(value, 11 + RESTORE_KEPT_PREFIXES_MAXIMUM)
     restore_id, name, source, keys, memory_bytes, expects_empty, *rest = array(fields[:10], 10)
     machine, version, revision, epoch = rest
+    last_source = len(Source) - 1
+    has_keeping = len(fields) > 10
+
     return BeginRestore(
         restore_id=integer(restore_id, minimum=1),
         name=_any_text(name, RESTORE_NAME_BYTES_MAXIMUM),
-        source=Source(integer(source, len(Source) - 1)),
+        source=Source(integer(source, last_source)),
         keys=integer(keys),
         memory_bytes=integer(memory_bytes),
         expects_empty=boolean(expects_empty),
@@ -79,13 +82,15 @@ def begin_from(value: object) -> BeginRestore:
         machine_version=integer(version, MACHINE_VERSION_MAXIMUM),
         revision=integer(revision),
         epoch=integer(epoch),
-        keeping=_keeping_from(fields[10], fields[11:]) if fields[10:] else NOTHING_KEPT,
+        keeping=_keeping_from(fields[10], fields[11:]) if has_keeping else NOTHING_KEPT,
     )
 
 
 def _keeping_from(leases: object, prefixes: tuple[Any, ...]) -> Keeping:
     _check_sizes(prefixes, 1, KEY_BYTES_MAXIMUM)
-    keeping = Keeping(LeaseRule(integer(leases, len(LeaseRule) - 1)), prefixes)
+    rule_number = integer(leases, len(LeaseRule) - 1)
+    keeping = Keeping(LeaseRule(rule_number), prefixes)
+
     # With a needless field, the command would be valid at level 7 only for some versions.
     if keeping == NOTHING_KEPT or sum(map(len, prefixes)) > RESTORE_KEPT_BYTES_MAXIMUM:
         raise DecodeError("not what a restore can keep")
@@ -104,17 +109,23 @@ def block_from(value: object) -> RestoreBlock:
 
 
 def _switch_from(fields: object) -> SwitchRestore:
-    switch = SwitchRestore(*map(integer, array(fields, 4)))
+    numbers = map(integer, array(fields, 4))
+    switch = SwitchRestore(*numbers)
     integer(switch.restore_id, minimum=1)
     integer(switch.latest_token, _TOKEN_MAXIMUM)
     return switch
+
+
+def _cancel_from(fields: object) -> CancelRestore:
+    (restore_id,) = array(fields, 1)
+    return CancelRestore(integer(restore_id))
 
 
 DECODERS: Final[dict[type, Callable[[object], RestoreOperation]]] = {
     BeginRestore: begin_from,
     RestoreBlock: block_from,
     SwitchRestore: _switch_from,
-    CancelRestore: lambda fields: CancelRestore(*map(integer, array(fields, 1))),
+    CancelRestore: _cancel_from,
 }
 """The decoder of each restore command. A decoder takes the command's array of fields."""
 
@@ -128,7 +139,9 @@ def _any_text(value: object, bytes_maximum: int) -> str:
 
 
 def _slice_from(value: object) -> DataSlice:
-    (kind,) = map(integer, array(array_up_to(value, 4)[:1], 1))
+    fields = array_up_to(value, 4)
+    (first_field,) = array(fields[:1], 1)
+    kind = integer(first_field)
 
     if kind == _KINDS[RecordsSlice]:
         _, keys, records = array(value, 3)
@@ -178,8 +191,10 @@ def _check_times(records: tuple[Any, ...], ttl_ms_maximum: int) -> None:
 
 
 def _check_sizes(values: tuple[Any, ...], minimum: int, maximum: int) -> None:
-    if not set(map(type, values)) <= {bytes}:
+    types = set(map(type, values))
+    if not types <= {bytes}:
         raise DecodeError("not an array of byte strings")
+
     sizes = set(map(len, values))
     if sizes and not minimum <= min(sizes) <= max(sizes) <= maximum:
         raise DecodeError(f"not byte strings of {minimum} to {maximum} bytes")

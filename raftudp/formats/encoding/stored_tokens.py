@@ -64,7 +64,8 @@ def decode_tokens(value: bytes) -> StoredTokens | None:
                 "tokens": [*tokens],
             } if version == FORMAT:
                 "".join([*read, *write, *others]).encode()  # raises unless all are valid texts
-                return StoredTokens(read, write, others, tuple(map(_decode_hash, tokens)))
+                hashes = tuple(map(_decode_hash, tokens))
+                return StoredTokens(read, write, others, hashes)
             case _:
                 return None
     except ValueError, TypeError, RecursionError:

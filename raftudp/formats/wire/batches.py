@@ -72,6 +72,7 @@ def decrypt_batch[AddressT](
         if type(message) in NUMBER_AT:
             source_end = _end_of_equal(sources, position, source_end)
             message, count = _joined(message, values[position:source_end], header)
+
         opened.append((header, message, address))
         position += count
     return opened, reasons
@@ -112,8 +113,12 @@ def _joined(piece: Any, values: Sequence[Any], header: Header) -> tuple[Any, int
     if has_further_fields:
         return piece, 1
 
-    datas = _data_of_run(values, 1 + NUMBER_AT[type(piece)])
-    while len(datas) > 1 and _message_or_none(values[len(datas) - 1], header) is None:
+    number_at = 1 + NUMBER_AT[type(piece)]  # the type code comes first
+    datas = _data_of_run(values, number_at)
+    while len(datas) > 1:
+        last_value = values[len(datas) - 1]
+        if _message_or_none(last_value, header) is not None:
+            break
         datas.pop()
     return _run_of(piece, datas), len(datas)
 
@@ -175,10 +180,12 @@ def join_runs[EnvelopeT: tuple[Any, ...]](
         count = 1
         if type(message) in NUMBER_AT:
             source_end = _end_of_equal(sources, position, source_end)
-            datas = _data_of_run(messages[position:source_end], NUMBER_AT[type(message)])
+            number_at = NUMBER_AT[type(message)]
+            datas = _data_of_run(messages[position:source_end], number_at)
             count = len(datas)
             if count > 1:  # the simulator's pictures recognise any other envelope by its identity
                 envelope = with_message(envelope, at, _run_of(message, datas))
+
         joined.append(envelope)
         position += count
     return joined

@@ -74,8 +74,10 @@ def encode_pieces(content: Message | Request | Answer | Run) -> list[bytes]:
 
     # The pieces share the fields before and after the number, so these are encoded once.
     empty = cbor.encode((CODES[kind], *message[:-1], b""))
-    after = b"".join(map(cbor.encode_integer, message[NUMBER_AT[kind] + 1 : -1]))
-    before = empty.removesuffix(cbor.encode_integer(number) + after + cbor.byte_string_head(0))
+    fields_after = message[NUMBER_AT[kind] + 1 : -1]
+    after = b"".join(map(cbor.encode_integer, fields_after))
+    from_number_on = cbor.encode_integer(number) + after + cbor.byte_string_head(0)
+    before = empty.removesuffix(from_number_on)
 
     bodies = []
     head = cbor.byte_string_head(piece_bytes)
@@ -83,7 +85,8 @@ def encode_pieces(content: Message | Request | Answer | Run) -> list[bytes]:
         piece = data[at : at + piece_bytes]
         if len(piece) < piece_bytes:
             head = cbor.byte_string_head(len(piece))
-        bodies.append(before + cbor.encode_integer(number) + after + head + piece)
+        encoded_number = cbor.encode_integer(number)
+        bodies.append(before + encoded_number + after + head + piece)
         number += 1
     return bodies
 

@@ -260,29 +260,33 @@ class DatagramEncryptor:
         """Return the cache of header prefixes for answers, keyed by the client's process ID. The
         cache is valid until the keys are replaced.
         """
-        known = self._of_answers
-        if known is None or known[0] != sender or known[1] != cluster:
+        if self._of_answers is not None:
+            known_sender, known_cluster, prefixes = self._of_answers
+            if known_sender == sender and known_cluster == cluster:
+                return prefixes
 
-            def build(process: bytes) -> bytes:
-                return self._build_prefix((Kind.ANSWER, sender, ServerId("", process), cluster))
+        def build(process: bytes) -> bytes:
+            return self._build_prefix((Kind.ANSWER, sender, ServerId("", process), cluster))
 
-            known = (sender, cluster, PrefixCache(build))
-            self._of_answers = known
-        return known[2]
+        prefixes = PrefixCache(build)
+        self._of_answers = (sender, cluster, prefixes)
+        return prefixes
 
     def prefixes_of_requests(self, sender: ServerId) -> PrefixCache[Cluster | None]:
         """Return the cache of header prefixes for requests, keyed by cluster. The cache is valid
         until the keys are replaced.
         """
-        known = self._of_requests
-        if known is None or known[0] != sender:
+        if self._of_requests is not None:
+            known_sender, prefixes = self._of_requests
+            if known_sender == sender:
+                return prefixes
 
-            def build(cluster: Cluster | None) -> bytes:
-                return self._build_prefix((Kind.REQUEST, sender, ANY_SERVER, cluster))
+        def build(cluster: Cluster | None) -> bytes:
+            return self._build_prefix((Kind.REQUEST, sender, ANY_SERVER, cluster))
 
-            known = (sender, PrefixCache(build))
-            self._of_requests = known
-        return known[1]
+        prefixes = PrefixCache(build)
+        self._of_requests = (sender, prefixes)
+        return prefixes
 
     def overhead(self, sender: ServerId, receiver: ServerId) -> int:
         """How many bytes longer a datagram between these servers is than its body."""
@@ -350,7 +354,8 @@ class DatagramDecryptor:
             raise EnvelopeError(reasons[0])
 
         header, _ = sources[0]
-        counter = datagram[datagram[1] :][:_COUNTER_BYTES]
+        counter_at = datagram[1]
+        counter = datagram[counter_at : counter_at + _COUNTER_BYTES]
         return DecryptedDatagram(*header, int.from_bytes(counter), bodies[0])
 
     def decrypt_all[AddressT](
@@ -487,7 +492,9 @@ def _parse_name(data: bytes) -> tuple[str, bytes]:
     """
     if not data or len(data) <= data[0]:
         raise EnvelopeError(DatagramRefusal.MALFORMED)
-    name = data[1 : 1 + data[0]].decode("latin-1")
+
+    end = 1 + data[0]
+    name = data[1:end].decode("latin-1")
     if name and not is_name(name):
         raise EnvelopeError(DatagramRefusal.MALFORMED)
-    return name, data[1 + data[0] :]
+    return name, data[end:]

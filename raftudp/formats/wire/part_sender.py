@@ -84,7 +84,8 @@ class OutgoingParts(PieceProgress):
         self._cut(transfer, part_bytes)
 
     def _cut(self, transfer: int, part_bytes: int) -> None:
-        super().__init__(-(-self.size_bytes // part_bytes))
+        part_count = -(-self.size_bytes // part_bytes)
+        super().__init__(part_count)
         assert self.count <= PARTS_MAXIMUM
         self.transfer = transfer
         self.part_bytes = part_bytes
@@ -117,7 +118,9 @@ class OutgoingParts(PieceProgress):
         """Build a `Part` with the data of `count` consecutive parts, starting at part `number`. A
         `count` above 1 is used to build a `Run`.
         """
-        data = self._body[number * self.part_bytes : (number + count) * self.part_bytes]
+        start = number * self.part_bytes
+        end = start + count * self.part_bytes
+        data = self._body[start:end]
         return make(Part, (self.transfer, number, self.count, self.size_bytes, data))
 
     def keys(self, numbers: range) -> range:
@@ -272,7 +275,8 @@ class PartSender:
 
     def _enter(self, message: OutgoingParts) -> None:
         self._messages[message.transfer] = message
-        self._queues[message.size_bytes > SHORT_BYTES].append(message)
+        is_long = message.size_bytes > SHORT_BYTES
+        self._queues[is_long].append(message)
         self.size_bytes += message.size_bytes
         self.unsent_bytes += message.size_bytes
 
@@ -282,9 +286,12 @@ class PartSender:
         self.size_bytes -= message.size_bytes
         if message.is_complete:
             return
-        self._flight.forget(message.keys(range(message.sent_below)))
+
+        sent_numbers = range(message.sent_below)
+        self._flight.forget(message.keys(sent_numbers))
         if message.has_new:
-            self._queues[message.size_bytes > SHORT_BYTES].remove(message)
+            is_long = message.size_bytes > SHORT_BYTES
+            self._queues[is_long].remove(message)
         if not message.sent_below:
             self.unsent_bytes -= message.size_bytes
 
@@ -372,7 +379,9 @@ class PartSender:
         return min(send_us, self._flight.deadline_us(), self._heard_us + TRANSFER_SILENCE_US)
 
     def _has_more(self) -> bool:
-        return bool(self._with_lost) or (any(self._queues) and self._new_bytes_maximum() > 0)
+        if self._with_lost:
+            return True
+        return any(self._queues) and self._new_bytes_maximum() > 0
 
     def _new_bytes_maximum(self) -> int:
         path = self.path
@@ -380,6 +389,7 @@ class PartSender:
             return 1 - path.in_flight_bytes
         if self._part_bytes <= LOOPBACK_PART_BYTES:
             return NEVER
+
         extra_bytes = 0 if path.loss > LOSSY_FROM else path.delivered_bytes // 16
         limit_bytes = LOOPBACK_IN_FLIGHT_BYTES + min(extra_bytes, LOOPBACK_EXTRA_BYTES)
         return limit_bytes - path.in_flight_bytes
@@ -389,12 +399,15 @@ class PartSender:
         up.
         """
         message = next(iter(self._with_lost))
-        if now_us - max(message.began_us, message.progress_us) >= TRANSFER_SILENCE_US:
+        silence_us = now_us - max(message.began_us, message.progress_us)
+        if silence_us >= TRANSFER_SILENCE_US:
             # The receiver acknowledges only other messages. It has no room for this one, or has
             # dropped it.
             self.cancel(message)
             return message, range(0)
-        numbers = message.take_repetitions(_count_in(room_bytes, message.part_bytes))
+
+        count_maximum = _count_in(room_bytes, message.part_bytes)
+        numbers = message.take_repetitions(count_maximum)
         if not message.lost:
             del self._with_lost[message]
         return message, numbers
@@ -405,7 +418,8 @@ class PartSender:
         """
         short, long = self._queues
         is_shared = bool(short and long)
-        queue = long if not short or (long and self._long_lead_bytes < 0) else short
+        is_long_behind = is_shared and self._long_lead_bytes < 0
+        queue = long if is_long_behind or not short else short
         message = queue[0]
 
         if not message.sent_below:
@@ -413,16 +427,22 @@ class PartSender:
             self.unsent_bytes -= message.size_bytes
 
         room_bytes = min(room_bytes, self._new_bytes_maximum())
-        numbers = message.take_new(_count_in(room_bytes, message.part_bytes))
+        count_maximum = _count_in(room_bytes, message.part_bytes)
+        numbers = message.take_new(count_maximum)
         if not message.has_new:
             queue.popleft()
 
         size_bytes = min(len(numbers) * message.part_bytes, message.size_bytes)
-        lead_bytes = self._long_lead_bytes + (size_bytes if queue is long else -size_bytes)
-        self._long_lead_bytes = lead_bytes if is_shared else 0
+        if not is_shared:
+            self._long_lead_bytes = 0
+        elif queue is long:
+            self._long_lead_bytes += size_bytes
+        else:
+            self._long_lead_bytes -= size_bytes
         return message, numbers
 
 
 def _count_in(room_bytes: int, part_bytes: int) -> int:
     """The number of parts needed to fill `room_bytes`, but no more than one `Run` can hold."""
-    return min(-(-room_bytes // part_bytes), RUN_BYTES_MAXIMUM // part_bytes, RUN_PIECES_MAXIMUM)
+    filling_count = -(-room_bytes // part_bytes)
+    return min(filling_count, RUN_BYTES_MAXIMUM // part_bytes, RUN_PIECES_MAXIMUM)

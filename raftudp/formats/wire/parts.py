@@ -169,7 +169,7 @@ class PartReceiver:
     def drop(self, key: TransferKey) -> None:
         """Forget an incomplete message."""
         incoming = self._incoming.pop(key, None)
-        process = key[0]
+        process, _ = key
         if incoming is not None:
             self.size_bytes -= incoming.size_bytes
             self._bytes_of[process] -= incoming.size_bytes
@@ -199,7 +199,8 @@ class PartReceiver:
             if not arrived:
                 continue
 
-            bits = arrived.to_bytes(-(-arrived.bit_length() // 8), "little")
+            mask_bytes = (arrived.bit_length() + 7) // 8
+            bits = arrived.to_bytes(mask_bytes, "little")
             size = ARRIVED_OVERHEAD_BYTES + len(bits)
             if (
                 group_bytes + size > BODY_BYTES_MINIMUM - ARRIVED_OVERHEAD_BYTES
@@ -231,8 +232,10 @@ class Unacknowledged[PeerT]:
     def add(self, peer: PeerT, transfer: int, size_bytes: int, now_us: int) -> None:
         self._transfers.setdefault(peer, {})[transfer] = None
         self._size_bytes += size_bytes
+
         is_due = self._size_bytes >= ACKNOWLEDGEMENT_BYTES
-        self.due_us = min(self.due_us, now_us if is_due else now_us + ACKNOWLEDGEMENT_DELAY_US)
+        delay_us = 0 if is_due else ACKNOWLEDGEMENT_DELAY_US
+        self.due_us = min(self.due_us, now_us + delay_us)
 
     def make_due(self, now_us: int) -> None:
         """End the delay of the pending acknowledgements."""
@@ -269,7 +272,8 @@ def ranges_in(bits: int) -> Iterator[range]:
     while bits:
         lowest = bits & -bits
         carried = bits + lowest  # clears the lowest range, and sets the bit after it
-        yield range(lowest.bit_length() - 1, (carried & -carried).bit_length() - 1)
+        after_range = carried & -carried
+        yield range(lowest.bit_length() - 1, after_range.bit_length() - 1)
         bits &= carried
 
 
@@ -285,8 +289,12 @@ def _part_bytes(part: Part, data_bytes: int) -> int:
     total_bytes = part.total_bytes
     if part.number < count - 1:
         part_bytes = data_bytes
+    elif count > 1:
+        part_bytes = (total_bytes - data_bytes) // (count - 1)
     else:
-        part_bytes = (total_bytes - data_bytes) // (count - 1) if count > 1 else total_bytes
-    if part_bytes < 1 or -(-total_bytes // part_bytes) != count or not 0 <= part.number < count:
+        part_bytes = total_bytes
+
+    is_count_right = part_bytes >= 1 and count == -(-total_bytes // part_bytes)
+    if not is_count_right or not 0 <= part.number < count:
         raise DecodeError("the numbers in a part contradict each other")
     return part_bytes

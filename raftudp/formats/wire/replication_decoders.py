@@ -40,10 +40,12 @@ def _append_entries(message: AppendEntries) -> AppendEntries:
     leader_term, _, previous_index, latest_term, _, entries = message
     if previous_index + len(entries) > INTEGER_MAXIMUM:
         raise DecodeError("the index of an entry is too large")
+
     for term, _, _ in entries:
         if term < latest_term:
             raise DecodeError("the terms of the entries decrease")
         latest_term = term
+
     if latest_term > leader_term:
         raise DecodeError("an entry has a later term than the leader")
     return message
@@ -60,6 +62,7 @@ def _entry_piece(piece: EntryPiece) -> EntryPiece:
         raise DecodeError("the term of the entry is out of order")
     if piece.entry_bytes > piece.piece_bytes * ENTRY_PIECES_MAXIMUM:
         raise DecodeError("the entry has too many pieces")
+
     rest_bytes = piece.entry_bytes - piece.number * piece.piece_bytes
     if not 0 < len(piece.data) == min(piece.piece_bytes, rest_bytes):
         raise DecodeError("the piece does not have the size of its position")
@@ -67,7 +70,10 @@ def _entry_piece(piece: EntryPiece) -> EntryPiece:
 
 
 def _entry_pieces_received(report: EntryPiecesReceived) -> EntryPiecesReceived:
-    if len(report.runs) % 2 or list(report.runs) != sorted(set(report.runs)):
+    bounds = list(report.runs)
+    are_pairs = len(bounds) % 2 == 0
+    are_rising = bounds == sorted(set(bounds))
+    if not (are_pairs and are_rising):
         raise DecodeError("the runs are not rising pairs")
     return report
 
