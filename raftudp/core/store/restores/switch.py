@@ -85,7 +85,7 @@ def beyond_lost_switch(
     by_clock = index + revisions_after(present, restore, clock_revision, index).offset
 
     # Where the time of day has no say, steps leave room for the writes after the switch.
-    switched = revisions_after(present, restore, clock_revision=0, index=index)
+    switched = revisions_after(present, restore, 0, index)
     revision = index + switched.advanced(index, by_clock, advance.epoch).offset
     return advance._replace(minimum=max(advance.minimum, revision))
 
