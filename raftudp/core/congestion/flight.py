@@ -94,12 +94,14 @@ class Flight:
         sent = self.path.sent(size_bytes, now_us)
         by_key = self._by_key
         run = _Run(keys.start, keys.stop, self._serial + 1, is_repeated, sent)
+
         if not by_key or by_key[-1].end <= run.first:
             by_key.append(run)
         else:
             place = bisect_left(by_key, run.end, key=_FIRST)
             assert not place or by_key[place - 1].end <= run.first, "a key is in flight"
             by_key.insert(place, run)
+
         self._in_order.append(run)
         self._serial += len(keys)
         self._quiet_since_us = now_us
@@ -118,7 +120,11 @@ class Flight:
         measures_base = False
         first_repeated = NEVER
 
-        for run in [run for keys in ranges for run in self._take(keys)]:
+        runs: list[_Run] = []
+        for keys in ranges:
+            runs += self._take(keys)
+
+        for run in runs:
             sent = run.sent
             last_serial = run.serial + run.end - run.first - 1
             count += run.end - run.first
@@ -150,7 +156,10 @@ class Flight:
         self._arrived_serial = max(self._arrived_serial, latest_serial)
         self.may_have_losses = self.overtaken_deadline_us() != NEVER
         self._quiet_since_us = now_us
-        self.path.arrived(count, size_bytes, timed if is_timed else None, now_us)
+
+        if not is_timed:
+            timed = None
+        self.path.arrived(count, size_bytes, timed, now_us)
         return count
 
     def take_lost(self, now_us: int) -> list[range]:
@@ -161,13 +170,17 @@ class Flight:
         The answer to its repetition shows what else is missing.
         """
         lost = self.take_overtaken(now_us)
+
         if self._by_key and not lost and now_us >= self._quiet_since_us + self.path.timeout_us:
             run = self._in_order[-1]
-            if (key := run.end - 1) != self._probe_key:
+            key = run.end - 1
+            if key != self._probe_key:
                 self._probe_key = key
                 self._probe_serial = run.serial + key - run.first
-            lost.append(single(key))
-            self.forget(lost[0])
+
+            probe = single(key)
+            lost.append(probe)
+            self.forget(probe)
             self.path.timed_out()
             self._quiet_since_us = now_us
         return lost
@@ -184,14 +197,18 @@ class Flight:
         a loss at the end.
         """
         lost = []
-        while self._in_order and (run := self._in_order[0]).serial < self._arrived_serial:
+        while self._in_order and self._in_order[0].serial < self._arrived_serial:
+            run = self._in_order[0]
             count = run.end - run.first
             if now_us < self._overdue_us(run.sent):
                 count = min(count, self._arrived_serial - OVERTAKEN_BY + 1 - run.serial)
             if count <= 0:
                 break
-            lost.append(range(run.first, run.first + count))
-            self.path.lost(self._take(lost[-1])[0].sent, count)
+
+            keys = range(run.first, run.first + count)
+            lost.append(keys)
+            lost_run = self._take(keys)[0]
+            self.path.lost(lost_run.sent, count)
         return lost
 
     def overtaken_deadline_us(self) -> int:
@@ -218,11 +235,13 @@ class Flight:
         """Remove and return the runs with `keys`. A run that also has other keys is split."""
         if not keys:
             return []
+
         begin = self._divide_at(keys.start)
         end = self._divide_at(keys.stop)
         runs = self._by_key[begin:end]
-        in_order = self._in_order
         del self._by_key[begin:end]
+
+        in_order = self._in_order
         if runs == in_order[: len(runs)]:
             del in_order[: len(runs)]
         else:
@@ -235,10 +254,13 @@ class Flight:
         that begins at `key` or later.
         """
         place = bisect_left(self._by_key, key, key=_FIRST)
-        if place and key < (run := self._by_key[place - 1]).end:
-            sent = run.sent.split_off(
-                run.sent.size_bytes * (run.end - key) // (run.end - run.first)
-            )
+        if not place:
+            return place
+
+        run = self._by_key[place - 1]
+        if key < run.end:
+            rest_bytes = run.sent.size_bytes * (run.end - key) // (run.end - run.first)
+            sent = run.sent.split_off(rest_bytes)
             rest = _Run(key, run.end, run.serial + key - run.first, run.is_repeated, sent)
             run.end = key
             self._by_key.insert(place, rest)

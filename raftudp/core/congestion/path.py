@@ -274,10 +274,13 @@ class Path:
         """
         if not self.may_send(now_us):
             return 0
+
         room_bytes = self.window_bytes - self.in_flight_bytes
         paced_us, us_per_byte = self._pace(now_us)
         if us_per_byte:
-            room_bytes = min(room_bytes, int((now_us + TIMER_US - paced_us) / us_per_byte) + 1)
+            available_us = now_us + TIMER_US - paced_us
+            paced_bytes = int(available_us / us_per_byte) + 1
+            room_bytes = min(room_bytes, paced_bytes)
         return 1 if self.may_probe else max(room_bytes, self._run_bytes)
 
     def _pace(self, now_us: int) -> tuple[float, float]:
@@ -306,7 +309,9 @@ class Path:
         timeout in a row.
         """
         timeout_us = self._first_timeout_us
-        return max(timeout_us, min(timeout_us << min(self._timeouts, 8), BACKOFF_US_MAXIMUM))
+        doublings = min(self._timeouts, 8)
+        backed_off_us = min(timeout_us << doublings, BACKOFF_US_MAXIMUM)
+        return max(timeout_us, backed_off_us)
 
     @property
     def _first_timeout_us(self) -> int:
@@ -585,6 +590,7 @@ class Path:
                 if not previous.lost:
                     self._excused_cycles = EXCUSED_CYCLES
                 return
+
             is_long = queue_us > max(base_us // 16, QUEUE_US_MINIMUM)
             if is_long and self._clean_cycles >= CLEAN_CYCLES and not self._excused_cycles:
                 least_bytes = 0  # another stream has filled the queue, and needs room

@@ -40,7 +40,8 @@ class SharedUplink:
         self._least_rtt_us[path] = least_us
 
         if path in starting:
-            is_measured = rtt_us and now_us - starting[path] > 3 * rtt_us // 2
+            elapsed_us = now_us - starting[path]
+            is_measured = rtt_us and elapsed_us > 3 * rtt_us // 2
             if is_measured and rtt_us < least_us + least_us // 16 + QUEUE_US_MINIMUM:
                 # Its window has caused no queue, so the uplink has room for another path.
                 del starting[path]

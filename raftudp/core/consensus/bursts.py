@@ -82,7 +82,10 @@ def _whole_entries(content: Any) -> tuple[Any, Sequence[Entry]]:
     """
     if type(content) is AppendEntries:
         return content, content.entries
-    if type(content) is Run and type(piece := content.message) is EntryPiece:
-        if len(piece.data) == piece.entry_bytes:
-            return piece, (Entry(piece.entry_term, EntryKind.COMMAND, piece.data),)
+
+    if type(content) is Run:
+        piece = content.message
+        if type(piece) is EntryPiece and len(piece.data) == piece.entry_bytes:
+            entry = Entry(piece.entry_term, EntryKind.COMMAND, piece.data)
+            return piece, (entry,)
     return content, ()

@@ -83,7 +83,8 @@ def messages_of_leader(state: State, now_us: int) -> list[tuple[ServerId, Discov
         if state.is_answering(progress, now_us)
     }
     heard.update(leadership.newcomers)
-    return _messages_to(state, [name for name in _peers_and_members(state) if name not in heard])
+    silent = [name for name in _peers_and_members(state) if name not in heard]
+    return _messages_to(state, silent)
 
 
 def _peers_and_members(state: State) -> list[str]:
@@ -160,11 +161,11 @@ def _record_sender_state(state: State, name: str, cluster: Cluster | None, now_u
         if any(name == expected for expected, _address in state.configuration.peers):
             state.discovery.empty_heard_us[name] = now_us
         return
+
     state.discovery.empty_heard_us.pop(name, None)
     is_known = name in state.discovery.members_heard_us
-    if state.leader is None and (
-        is_known or len(state.discovery.members_heard_us) < MEMBERS_MAXIMUM
-    ):
+    has_room = len(state.discovery.members_heard_us) < MEMBERS_MAXIMUM
+    if state.leader is None and (is_known or has_room):
         state.discovery.members_heard_us[name] = now_us
 
 
@@ -287,5 +288,6 @@ def update_quorum_lost(state: State, now_us: int) -> None:
     """Record whether the quorum is lost, and add a trace event if it changed."""
     is_lost = is_quorum_lost(state, now_us)
     if is_lost != state.quorum_loss.is_lost:
-        state.note(Action.QUORUM_LOST if is_lost else Action.QUORUM_NOT_LOST)
+        action = Action.QUORUM_LOST if is_lost else Action.QUORUM_NOT_LOST
+        state.note(action)
     state.quorum_loss.is_lost = is_lost

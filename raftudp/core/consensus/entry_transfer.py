@@ -145,7 +145,8 @@ class EntryTransfer:
         """The log index of the first entry in the unacknowledged messages. None if all are
         acknowledged.
         """
-        first = self._lone or next(iter(self._messages.values()), None)
+        messages = self._messages.values()
+        first = self._lone or next(iter(messages), None)
         return None if first is None else first.previous + 1
 
     def fits(self, body_bytes: int) -> bool:
@@ -178,9 +179,9 @@ class EntryTransfer:
         piece_bytes = message.piece_bytes
         count = 1
         if piece_bytes:
-            count = -(
-                -self.flight.path.room_bytes(now_us) // (piece_bytes + ENVELOPE_BYTES_MAXIMUM)
-            )
+            room_bytes = self.flight.path.room_bytes(now_us)
+            datagram_bytes = piece_bytes + ENVELOPE_BYTES_MAXIMUM
+            count = -(-room_bytes // datagram_bytes)  # rounded up
             # A lone message that was just recorded may have taken the last room.
             count = min(max(count, 1), RUN_PIECES_MAXIMUM, RUN_BYTES_MAXIMUM // piece_bytes)
 
@@ -218,6 +219,7 @@ class EntryTransfer:
             oldest = next(iter(self._watched))
             del self._watched[oldest]
             self.flight.forget(single(-oldest))
+
         self._watched[round_] = answers
         self.flight.sent(single(-round_), 0, now_us)
 
@@ -242,7 +244,7 @@ class EntryTransfer:
         if self._lone is not None:
             if self._lone.last <= index:
                 self._lone = None
-                self.flight.path.note_outcome(1, 0)
+                self.flight.path.note_outcome(arrived=1, lost=0)
             return
 
         messages = self._messages
@@ -256,7 +258,9 @@ class EntryTransfer:
         if arrived:
             for previous in arrived:
                 del messages[previous]
-            self._arrived([range(key_of(arrived[0]), key_of(arrived[-1] + 1))], now_us)
+            first_key = key_of(arrived[0])
+            end_key = key_of(arrived[-1] + 1)
+            self._arrived([range(first_key, end_key)], now_us)
 
     def will_continue_after(self, index: Index) -> bool:
         """Whether the entry after `index` is still on its way to the follower: some datagram of its
@@ -287,9 +291,10 @@ class EntryTransfer:
         message = self._messages.get(report.previous_log_index)
         if message is not None and message.piece_bytes == report.piece_bytes:
             bounds = [key_of(message.previous, number) for number in report.runs]
-            message.missing -= self._arrived(
-                list(map(range, bounds[::2], bounds[1::2], strict=False)), now_us
-            )
+            starts = bounds[::2]
+            stops = bounds[1::2]
+            keys = list(map(range, starts, stops, strict=False))
+            message.missing -= self._arrived(keys, now_us)
 
     def _arrived(self, keys: list[range], now_us: int) -> int:
         """Record that these datagrams arrived. Returns how many were in flight or seemed lost."""
@@ -303,9 +308,11 @@ class EntryTransfer:
         """Add the datagrams that count as lost now to `lost`."""
         for keys in self.flight.take_overtaken(now_us):
             if keys.start < 0:
-                self._overdue[-keys.start] = self._watched.pop(-keys.start)
+                round_ = -keys.start
+                self._overdue[round_] = self._watched.pop(round_)
                 if len(self._overdue) > WATCHED_ROUNDS_MAXIMUM:
-                    del self._overdue[next(iter(self._overdue))]
+                    oldest = next(iter(self._overdue))
+                    del self._overdue[oldest]
             else:
                 self.lost.add(keys)
 

@@ -35,7 +35,17 @@ class Lag:
         samples = self._samples
         while samples and not present_index < samples[0][0] <= commit_index:
             samples.popleft()  # a recovery can also lower the commit index
-        if commit_index > (samples[-1][0] if samples else present_index):
-            seen_us = samples.pop()[1] if len(samples) == SAMPLES_MAXIMUM else now_us
+
+        known_index = present_index
+        if samples:
+            known_index, _ = samples[-1]
+        if commit_index > known_index:
+            seen_us = now_us
+            if len(samples) == SAMPLES_MAXIMUM:
+                _, seen_us = samples.pop()
             samples.append((commit_index, seen_us))
-        self.since_us = samples[0][1] if samples else NEVER
+
+        if samples:
+            _, self.since_us = samples[0]
+        else:
+            self.since_us = NEVER

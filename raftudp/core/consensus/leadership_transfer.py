@@ -153,15 +153,19 @@ def _most_complete_follower(state: State, name: str | None, now_us: int) -> Serv
 
     If `name` is given, only that server is considered.
     """
-    heard = [
-        (progress.match_index, other)
-        for other, progress in state.as_leader.progress.items()
-        if name in (None, other.name)
-        and state.membership.is_filled_by(other)
-        and (name is not None or _is_staying(state, other, progress))
-        and state.is_answering(progress, now_us)
-    ]
-    return max(heard)[1] if heard else None
+    heard = []
+    for other, progress in state.as_leader.progress.items():
+        if name not in (None, other.name) or not state.membership.is_filled_by(other):
+            continue
+        if name is None and not _is_staying(state, other, progress):
+            continue
+        if state.is_answering(progress, now_us):
+            heard.append((progress.match_index, other))
+
+    if not heard:
+        return None
+    _, most_complete = max(heard)
+    return most_complete
 
 
 def _is_staying(state: State, follower: ServerId, progress: Progress) -> bool:

@@ -34,10 +34,13 @@ def entry_bytes(entry: Entry) -> int:
     if isinstance(data, bytes):
         return len(data) + ENTRY_OVERHEAD_BYTES
     if isinstance(data, Membership):
-        members = sum(
-            len(member.name.encode()) + len(member.address.encode()) + 42 for member in data.members
-        )
-        return ENTRY_OVERHEAD_BYTES + members + sum(len(name) + 2 for name in data.dismissed)
+        members_bytes = 0
+        for member in data.members:
+            name_bytes = len(member.name.encode())
+            address_bytes = len(member.address.encode())
+            members_bytes += name_bytes + address_bytes + 42
+        dismissed_bytes = sum(len(name) + 2 for name in data.dismissed)
+        return ENTRY_OVERHEAD_BYTES + members_bytes + dismissed_bytes
     return ENTRY_OVERHEAD_BYTES + 48
 
 
@@ -153,7 +156,9 @@ class Log:
         """
         base_index = self.base.index
         assert first > base_index
-        return self._ends[last - base_index] - self._ends[first - base_index - 1]
+        end_bytes = self._ends[last - base_index]
+        begin_bytes = self._ends[first - base_index - 1]
+        return end_bytes - begin_bytes
 
     def total_bytes_at(self, index: Index) -> int:
         """The running total of the entries' sizes at `index`, which the log must hold. Only
@@ -180,7 +185,9 @@ class Log:
         place = index - self.base.index
         if place <= 0:
             return place < 0 or term == self.base.term
-        return place <= len(self._entries) and self._entries[place - 1].term == term
+        if place > len(self._entries):
+            return False
+        return self._entries[place - 1].term == term
 
     def is_up_to_date(self, last_index: Index, last_term: Term) -> bool:
         """Whether a log that ends at `last_index` and `last_term` is at least as up-to-date as this
@@ -225,8 +232,10 @@ class Log:
         ends = self._ends
         begin = first - base_index - 1
         assert 0 <= begin < len(self._entries)
+
         stop = min(len(self._entries), begin + entries_maximum)
-        end = bisect_right(ends, ends[begin] + bytes_maximum, begin + 2, stop + 1) - 1
+        limit_bytes = ends[begin] + bytes_maximum
+        end = bisect_right(ends, limit_bytes, lo=begin + 2, hi=stop + 1) - 1
         return base_index + end, ends[end] - ends[begin]
 
     def append(self, entries: Sequence[Entry]) -> None:
@@ -279,7 +288,13 @@ class Log:
     def head_at(self, index: Index) -> SnapshotHead:
         """The head of a snapshot up to `index`, which must be the base or an entry of the log."""
         membership_index, membership_term, membership = self._membership_at(index)
-        opened = next((c for i, c in reversed(self._openings) if i <= index), self.base.opened)
+
+        opened = self.base.opened
+        for opened_at, cluster in reversed(self._openings):
+            if opened_at <= index:
+                opened = cluster
+                break
+
         return SnapshotHead(
             index=index,
             term=self.term_at(index),
@@ -309,12 +324,14 @@ class Log:
         agrees = head.index <= self.last_index and self.term_at(head.index) == head.term
         place = head.index - self.base.index if agrees else len(self._entries)
         del self._entries[:place], self._ends[:place]
+
         if not agrees:
             self.last_index = head.index
             self._memberships.clear()
             self._openings.clear()
             self._levels.clear()
             self.skips.clear()
+
         self._set_base(head)
         self._written = head.index
         self._cut = None
@@ -356,11 +373,13 @@ class Log:
         base = self.base
         self.last_term = self._entries[-1].term if self._entries else base.term
         self.level = self._levels[-1][1] if self._levels else base.level
-        self.membership_index, self.membership_term, self.membership = (
-            self._memberships[-1]
-            if self._memberships
-            else (base.membership_index, base.membership_term, base.membership)
-        )
+
+        if self._memberships:
+            self.membership_index, self.membership_term, self.membership = self._memberships[-1]
+        else:
+            self.membership_index = base.membership_index
+            self.membership_term = base.membership_term
+            self.membership = base.membership
 
     def committed_membership(self, commit_index: Index) -> LoggedMembership:
         """The latest membership up to `commit_index`, with its index and term."""
@@ -368,17 +387,21 @@ class Log:
 
     def names(self, identity: ServerId) -> bool:
         """Whether any membership in the log has this instance."""
-        return self.base.membership.is_filled_by(identity) or any(
-            membership.is_filled_by(identity) for _, _, membership in self._memberships
-        )
+        if self.base.membership.is_filled_by(identity):
+            return True
+        return any(known.membership.is_filled_by(identity) for known in self._memberships)
 
     def names_after(self, identity: ServerId, index: Index) -> bool:
         """Whether a membership entry after `index` has this instance."""
-        return any(i > index and later.is_filled_by(identity) for i, _, later in self._memberships)
+        later = [known.membership for known in self._memberships if known.log_index > index]
+        return any(membership.is_filled_by(identity) for membership in later)
 
     def level_at(self, index: Index) -> int:
         """The feature level of the log at `index`."""
-        return next((level for i, level in reversed(self._levels) if i <= index), self.base.level)
+        for raised_at, level in reversed(self._levels):
+            if raised_at <= index:
+                return level
+        return self.base.level
 
     def may_have_recovery(self) -> bool:
         """Whether the log may contain an entry that a recovery has appended.
@@ -388,9 +411,12 @@ class Log:
         """
         if self.base.index and self.level:
             return True  # it may be compacted. Before that, its first leader has appended a level
-        return any(
-            term > max(self.term_at(index - 1), FIRST_TERM) for index, term, _ in self._memberships
-        )
+
+        for index, term, _ in self._memberships:
+            previous_term = self.term_at(index - 1)
+            if term > max(previous_term, FIRST_TERM):
+                return True
+        return False
 
     def opening(self, cluster: Cluster) -> Index | None:
         """The index of this epoch's OPEN entry, or None. If it was compacted, the base's index."""

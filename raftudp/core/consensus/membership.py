@@ -51,7 +51,8 @@ def added(membership: Membership, identity: ServerId, address: str) -> Membershi
     assert membership.member(identity.name) is None
     assert len(membership.members) < MEMBERS_MAXIMUM
     member = Member(identity.name, address, identity.instance_id)
-    return Membership((*membership.members, member), allowed(membership, identity.name).dismissed)
+    dismissed = allowed(membership, identity.name).dismissed
+    return Membership((*membership.members, member), dismissed)
 
 
 def removed(membership: Membership, name: str, *, is_dismissed: bool) -> Membership:
@@ -73,7 +74,10 @@ def allowed(membership: Membership, name: str) -> Membership:
 
 
 def _with(membership: Membership, name: str, change: Callable[[Member], Member]) -> Membership:
-    members = tuple(
-        change(member) if member.name == name else member for member in membership.members
-    )
-    return Membership(members, membership.dismissed)
+    members = []
+    for member in membership.members:
+        if member.name == name:
+            members.append(change(member))
+        else:
+            members.append(member)
+    return Membership(tuple(members), membership.dismissed)

@@ -90,12 +90,12 @@ def request_removal(state: State, token: Hashable, name: str, now_us: int) -> Ch
     now.
     """
     if state.role is not Role.LEADER:
-        return ChangeDecision(
-            token, Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER
-        )
+        return _refuse_as_non_leader(state, token)
+
     if state.membership.member(name) is None:
-        done = name in state.membership.dismissed
-        return _answer_by_membership(state, token, None if done else Refusal.UNKNOWN_MEMBER)
+        is_removed = name in state.membership.dismissed
+        refusal = None if is_removed else Refusal.UNKNOWN_MEMBER
+        return _answer_by_membership(state, token, refusal)
     if len(state.membership.members) == 1:
         return _answer_by_membership(state, token, Refusal.LAST_MEMBER)
 
@@ -115,17 +115,23 @@ def request_addition(
     Returns the change to make, or the answer if it is known now.
     """
     if state.role is not Role.LEADER:
-        return ChangeDecision(
-            token, Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER
-        )
+        return _refuse_as_non_leader(state, token)
+
     if state.membership.member(name) is not None:
         return _answer_by_membership(state, token, Refusal.ALREADY_MEMBER)
     if name not in state.membership.dismissed:
         is_coming = name in state.as_leader.newcomers
-        return _answer_by_membership(state, token, None if is_coming else Refusal.UNKNOWN_MEMBER)
+        refusal = None if is_coming else Refusal.UNKNOWN_MEMBER
+        return _answer_by_membership(state, token, refusal)
+
     if not may_change(state):
         return ChangeDecision(token, Refusal.NOT_READY)
     return NextMembership(Action.ALLOW, membership.allowed(state.membership, name), None)
+
+
+def _refuse_as_non_leader(state: State, token: Hashable) -> ChangeDecision:
+    refusal = Refusal.EMPTY if state.role is Role.EMPTY else Refusal.NOT_LEADER
+    return ChangeDecision(token, refusal)
 
 
 def _answer_by_membership(
@@ -140,9 +146,9 @@ def _answer_by_membership(
     """
     if not _is_committed(state):
         return ChangeDecision(token, Refusal.NOT_READY)
-    state.as_leader.unconfirmed_answers.append(
-        UnconfirmedAnswer(token, refusal, state.replication.round + 1)
-    )
+
+    next_round = state.replication.round + 1
+    state.as_leader.unconfirmed_answers.append(UnconfirmedAnswer(token, refusal, next_round))
     return None
 
 
@@ -244,6 +250,7 @@ def _readdress(state: State) -> NextMembership | None:
     for member in present.members:
         if member.instance_id is None:
             continue
+
         identity = ServerId(member.name, member.instance_id)
         address = state.address_of(identity)
         if address != member.address:

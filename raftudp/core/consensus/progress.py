@@ -177,9 +177,11 @@ class Progress:
             if self.mode is Mode.SNAPSHOT and self.next_index > index + 1:
                 return False  # a late answer, about entries that the log no longer continues
             self._continue_at(Mode.REPLICATE, max(self.match_index, index) + 1)
+
         self.entries.accepted(index, now_us)
         if index <= self.match_index:
             return False
+
         self.match_index = index
         self.matched_round = round_
         self.next_index = max(self.next_index, index + 1)
@@ -247,8 +249,10 @@ class Progress:
             self.entries.buffered(rejected_index, round_, now_us)
             return False
 
-        next_index = max(self.match_index, min(resume_after, rejected_index - 1)) + 1
-        self._continue_at(Mode.REPLICATE if agreed else Mode.PROBE, next_index)
+        previous_index = min(resume_after, rejected_index - 1)
+        next_index = max(self.match_index, previous_index) + 1
+        mode = Mode.REPLICATE if agreed else Mode.PROBE
+        self._continue_at(mode, next_index)
         return True
 
     def _continue_at(self, mode: Mode, next_index: Index) -> None:

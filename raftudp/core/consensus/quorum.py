@@ -19,7 +19,8 @@ def is_quorum(membership: Membership, identities: Collection[ServerId]) -> bool:
     """Whether these servers include a quorum of the membership. Other servers
     don't count.
     """
-    return sum(i in identities for i in membership.identities()) >= quorum_size(membership)
+    present_count = sum(member in identities for member in membership.identities())
+    return present_count >= quorum_size(membership)
 
 
 def quorum_value(membership: Membership, values: Mapping[ServerId, int], absent: int) -> int:
@@ -30,6 +31,7 @@ def quorum_value(membership: Membership, values: Mapping[ServerId, int], absent:
     the latest one that a quorum has answered. With times, it is when a quorum was last heard from.
     """
     reached = list(map(values.get, membership.identities(), repeat(absent)))
-    reached += [absent] * (len(membership.members) - len(reached))
+    vacant_count = len(membership.members) - len(reached)
+    reached += [absent] * vacant_count
     reached.sort()
     return reached[-quorum_size(membership)]

@@ -50,6 +50,7 @@ def refuse_pending(state: State, outputs: Outputs) -> None:
         outputs.proposals.append(Proposal(token, Refusal.PENDING_LOST))
     for answer in leadership.unconfirmed_answers:
         outputs.proposals.append(Proposal(answer.token, Refusal.NOT_LEADER))
+
     for name, removal in leadership.removals.items():
         is_appended = state.membership.member(name) is None
         refusal = Refusal.PENDING_LOST if is_appended else Refusal.NOT_LEADER

@@ -31,14 +31,18 @@ def applicable(state: State, applied: Index) -> Applicable:
         state.role is Role.LEADER and state.commit_index >= state.as_leader.first_index_of_term
     )
     last = state.commit_index if decides else state.skipping.decided_index
+
     for skipped, decided_at in sorted(state.log.skips.items()):
         if decided_at <= applied:
             continue
         if skipped == applied + 1 and decided_at <= last:
             return Applicable(state.log.between(skipped, decided_at), is_skipped=True)
         last = min(last, skipped - 1)
+
     last = min(last, state.delivered_index, applied + COMMITTED_PER_STEP_MAXIMUM)
-    return Applicable(state.log.between(applied + 1, last) if last > applied else ())
+    if last <= applied:
+        return Applicable()
+    return Applicable(state.log.between(applied + 1, last))
 
 
 def advance_decided_index(state: State) -> None:
@@ -61,9 +65,11 @@ def is_undecided(state: State) -> bool:
     the indexes from the command that it names up to its own index.
     """
     failed = state.skipping.failed_index
-    return failed > state.log.base.index and not any(
-        skipped <= failed < decided_at for skipped, decided_at in state.log.skips.items()
-    )
+    if failed <= state.log.base.index:
+        return False
+
+    skips = state.log.skips.items()
+    return not any(skipped <= failed < decided_at for skipped, decided_at in skips)
 
 
 def may_decide(state: State) -> bool:

@@ -85,10 +85,9 @@ def flush(state: State, heartbeat: bool, now_us: int) -> list[PieceToSend]:
 
             fields = state.current_term, state.replication.round, own.index, cut.snapshot
             ready = own.pieces(cut.piece_bytes)
+            total_pieces = ready if own.is_complete else 0
             for numbers in _runs_for(state, progress, cut.piece_bytes, ready, now_us):
-                first = InstallSnapshot(
-                    *fields, numbers.start, ready if own.is_complete else 0, b""
-                )
+                first = InstallSnapshot(*fields, numbers.start, total_pieces, b"")
                 runs.append(
                     PieceToSend(follower, first, own.snapshot, cut.piece_bytes, len(numbers))
                 )
@@ -101,6 +100,7 @@ def _cut_for(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
     # piece may not fit any more, and its number can't get other bytes. Blocks end at any loss, so
     # the pieces have the size of an ordinary datagram even while the path carries blocks.
     piece_bytes = min(progress.body_bytes - SNAPSHOT_PIECE_OVERHEAD_BYTES, own.piece_bytes_maximum)
+
     cut = progress.snapshot_cut
     transfer = progress.snapshot
     may_grow = True
@@ -111,6 +111,7 @@ def _cut_for(state: State, progress: Progress, own: OwnSnapshot) -> Cut:
         is_early = transfer is not None and transfer.is_early(own.pieces(cut.piece_bytes))
         if may_grow and not (cut.may_grow and is_early):
             return cut
+
     state.snapshots.latest_cut_number = max(state.snapshots.latest_cut_number + 1, own.snapshot)
     return Cut(own.snapshot, state.snapshots.latest_cut_number, piece_bytes, may_grow)
 
@@ -179,14 +180,16 @@ def first_needed_index(state: State, now_us: int) -> Index:
     log's feature level count.
     """
     followers = () if state.leadership is None else state.leadership.progress.values()
-    return min(
-        (
-            progress.match_index + 1 if progress.snapshot is None else progress.snapshot.index + 1
-            for progress in followers
-            if state.is_answering(progress, now_us) and progress.can_read(state.log.level)
-        ),
-        default=state.log.last_index + 1,
-    )
+
+    needed_indexes = []
+    for progress in followers:
+        if not state.is_answering(progress, now_us) or not progress.can_read(state.log.level):
+            continue
+        if progress.snapshot is None:
+            needed_indexes.append(progress.match_index + 1)
+        else:
+            needed_indexes.append(progress.snapshot.index + 1)
+    return min(needed_indexes, default=state.log.last_index + 1)
 
 
 def _is_useful(state: State) -> bool:
@@ -252,10 +255,9 @@ def install(
     """
     incoming = state.snapshots.incoming
     head = arrived.head
-    if incoming is None or (incoming.leader, incoming.snapshot) != (
-        arrived.leader,
-        arrived.snapshot,
-    ):
+    if incoming is None:
+        return None
+    if (incoming.leader, incoming.snapshot) != (arrived.leader, arrived.snapshot):
         return None
 
     state.snapshots.incoming = None
@@ -287,8 +289,7 @@ def drop_damaged(state: State, damaged: SnapshotDamaged) -> None:
     arrives restarts the transfer.
     """
     incoming = state.snapshots.incoming
-    if incoming is not None and (incoming.leader, incoming.snapshot) == (
-        damaged.leader,
-        damaged.snapshot,
-    ):
+    if incoming is None:
+        return
+    if (incoming.leader, incoming.snapshot) == (damaged.leader, damaged.snapshot):
         state.snapshots.incoming = None

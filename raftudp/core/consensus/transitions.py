@@ -42,11 +42,13 @@ def join_cluster(state: State, cluster: Cluster, membership: Membership, now_us:
     """Join a new cluster. Its first membership becomes entry 1 of the log, in term 1."""
     assert state.role is Role.EMPTY and state.cluster is None, "an instance joins only one cluster"
     assert membership.is_filled_by(state.identity)
+
     state.cluster = cluster
     state.current_term = FIRST_TERM
     state.voted_for = None
     state.timeouts.first_term = FIRST_TERM
     state.log.append([Entry(FIRST_TERM, EntryKind.MEMBERSHIP, membership)])
+
     state.role = Role.FOLLOWER
     refresh_role(state)
     _reset_election_timer(state, now_us)
@@ -249,8 +251,9 @@ def become_candidate(state: State, now_us: int, asked_by: ServerId | None = None
         # address before: once this server leads, its entries are sent first.
         state.discovery.deadline_us = now_us
 
+    detail = "" if asked_by is None else HANDOVER
     # TIMEOUT is the name in traces for "became a candidate".
-    state.note(Action.TIMEOUT, asked_by, "" if asked_by is None else HANDOVER)
+    state.note(Action.TIMEOUT, asked_by, detail)
 
 
 def resume_election(state: State, now_us: int) -> None:

@@ -86,5 +86,8 @@ def explained(error: BaseException) -> str:
     own = [frame for frame in frames if frame.filename != __file__ and frame.filename[0] != "<"]
     text = " ".join(str(error).split())
     has_place = not own or isinstance(error, SyntaxError)  # its text names the place
-    place = "" if has_place else f" ({own[-1].filename}, line {own[-1].lineno})"
+    place = ""
+    if not has_place:
+        innermost = own[-1]
+        place = f" ({innermost.filename}, line {innermost.lineno})"
     return f"{type(error).__name__}: {text}{place}"
