@@ -76,8 +76,9 @@ class Applier:
         first = state_machine.last_applied + 1
         end = first + len(entries)
         try:
-            while (index := state_machine.last_applied + 1) < end and self._work < allowance:
+            while state_machine.last_applied + 1 < end and self._work < allowance:
                 if self._command is None:
+                    index = state_machine.last_applied + 1
                     if digests.next_index == state_machine.last_applied:
                         self._snapshots.begin_digest()
 

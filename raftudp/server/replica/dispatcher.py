@@ -105,9 +105,10 @@ class Dispatcher:
             if type(request) is Write:
                 return self._write(origin, request, cluster, now_us, may_be_long)
 
-            permitted = (
-                self._rights.permitted_part(origin, request) if origin.is_application else request
-            )
+            permitted: Request | Run | None = request
+            if origin.is_application:
+                permitted = self._rights.permitted_part(origin, request)
+
             # Reads are frequent, and the cases of `_dispatch` are tried one after the other.
             if (type(permitted) is Read or type(permitted) is wire.RangePages) and (
                 self._availability.serves(cluster)

@@ -70,8 +70,7 @@ def _of_command(data: bytes) -> str | None:
     if (kind := operation_type(data)) is None:
         return None
 
-    letters = (f" {one.lower()}" if one.isupper() else one for one in kind.__name__)
-    verb = _VERBS.get(kind) or "".join(letters).lstrip()
+    verb = _VERBS.get(kind) or _in_words(kind.__name__)
     if key := operation_key(data):
         return f"{verb} {_shown(key)}"
     if len(data) > SUMMARY_DECODED_BYTES:
@@ -86,8 +85,10 @@ def _of_command(data: bytes) -> str | None:
         case DeletePrefix(prefix):
             return f"{verb} {_shown(prefix)}"
         case Transaction():
-            changes = changed_keys(operation)
-            steps = [f"{'delete' if deletes else 'put'} {_shown(one)}" for one, deletes in changes]
+            steps = []
+            for changed_key, is_deleted in changed_keys(operation):
+                step_verb = "delete" if is_deleted else "put"
+                steps.append(f"{step_verb} {_shown(changed_key)}")
         case Txn():
             steps = list(filter(None, map(_of_step, operation.success)))
         case _:
@@ -95,12 +96,24 @@ def _of_command(data: bytes) -> str | None:
     return f"{verb}: {', '.join(steps)}" if steps else verb
 
 
+def _in_words(class_name: str) -> str:
+    """Split a name such as `DeletePrefix` into words in lower case."""
+    words = ""
+    for letter in class_name:
+        if letter.isupper():
+            words += f" {letter.lower()}"
+        else:
+            words += letter
+    return words.lstrip()
+
+
 def _of_step(step: Step | Txn) -> str | None:
     match step:
         case PutKey(key):
             return f"put {_shown(key)}"
         case DeleteRange(key, end):
-            return f"delete {'from ' if end else ''}{_shown(key)}"
+            verb = "delete from" if end else "delete"
+            return f"{verb} {_shown(key)}"
         case _:
             return None
 

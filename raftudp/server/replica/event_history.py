@@ -22,21 +22,20 @@ class EventHistory:
     def add(self, event: TraceEvent, now_us: int) -> None:
         if event.action in _LEFT_OUT:
             return
+
         known = TraceEvent(event.action, event.term, 0, event.other, event.detail)
         self._times_us.pop(known, None)
         self._times_us[known] = now_us
         if len(self._times_us) > EVENTS_MAXIMUM:
-            del self._times_us[next(iter(self._times_us))]
+            oldest = next(iter(self._times_us))
+            del self._times_us[oldest]
 
     def latest(self, now_us: int) -> tuple[PastEvent, ...]:
         """All events, the oldest one first."""
-        return tuple(
-            PastEvent(
-                now_us - then_us,
-                event.action,
-                event.term,
-                "" if event.other is None else event.other.name,
-                event.detail[:EVENT_DETAIL_CHARACTERS],
-            )
-            for event, then_us in self._times_us.items()
-        )
+        events = []
+        for event, then_us in self._times_us.items():
+            age_us = now_us - then_us
+            other_name = "" if event.other is None else event.other.name
+            detail = event.detail[:EVENT_DETAIL_CHARACTERS]
+            events.append(PastEvent(age_us, event.action, event.term, other_name, detail))
+        return tuple(events)

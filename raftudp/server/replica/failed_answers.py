@@ -28,12 +28,12 @@ def substitute_for(answer: Answer, error: EncodeError) -> Answer | None:
     """
     if isinstance(answer, Called) and answer.status is not CallStatus.FAILED:
         return answer._replace(status=CallStatus.FAILED, data=str(error).encode(errors="replace"))
+
     if isinstance(answer, ReadAnswer):
         requests = tuple(result.request for result in answer.results)
-    elif (request := getattr(answer, "request", None)) is not None and not isinstance(
-        answer, AdminAnswer
-    ):
-        requests = (request,)
     else:
-        return None
+        request = getattr(answer, "request", None)
+        if request is None or isinstance(answer, AdminAnswer):
+            return None
+        requests = (request,)
     return RequestRefused(requests, RefusalReason.NOT_ENCODED, LeaderHint("", ""), member=None)

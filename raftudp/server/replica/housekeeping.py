@@ -63,6 +63,7 @@ class Housekeeping:
         if store.leases.times.has_renewed or self._lease_expiry.is_loading:
             self._lease_expiry.note_renewals(now_us)
             self._ticks.alarm.reset()
+
         if self._state_machine.level != self._level:
             if self._level < SHORT_MARGIN <= self._state_machine.level:
                 self._ttl_expiry.reload()  # or keys would keep their fifth until the next election

@@ -97,6 +97,7 @@ class SelfReport:
                 return replica_states.TOTAL_LOSS
             knows_of_one = self._expects_cluster() or status.cluster_seen is not None
             return replica_states.CATCHING_UP if knows_of_one else replica_states.NOT_INITIALISED
+
         if status.leader is None:
             return replica_states.NO_QUORUM
         if self._joined_at is None or self._state_machine.last_applied < self._joined_at:
@@ -163,6 +164,7 @@ class SelfReport:
     def describe(self, request: int, now_us: int) -> StatusAnswer:
         """The whole status, as an administrator gets it."""
         status = self._server.status(now_us)
+        followers = tuple(Follower(*follower[:5]) for follower in status.followers)
         return StatusAnswer(
             request=request,
             name=status.identity.name,
@@ -182,5 +184,5 @@ class SelfReport:
             uptime_s=(now_us - self.identity.started_us) // 1_000_000,
             version=self.identity.version,
             membership=status.membership,
-            followers=tuple(Follower(*follower[:5]) for follower in status.followers),
+            followers=followers,
         )

@@ -101,9 +101,10 @@ class WriteBarrier:
 
         if self._awaiting_sync and messages:
             self._give_sign_of_life(messages, now_us)
+
         if has_term_or_vote:
             self._votes_awaiting_sync += 1
-            self._core_inputs.append(VoteSaving(True))
+            self._core_inputs.append(VoteSaving(is_in_progress=True))
         if has_to_write:
             self.unfinished_writes += 1
             waiting = make(_AwaitingSync, (messages, persisted, has_term_or_vote, now_us))

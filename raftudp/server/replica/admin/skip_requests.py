@@ -70,6 +70,7 @@ class SkipRequests:
                 check.apply_part(index, term, data)
             else:
                 check.apply_other(index, term)
+
             work += 1
             if work >= allowance:
                 break

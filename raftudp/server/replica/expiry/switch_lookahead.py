@@ -158,6 +158,7 @@ class SwitchLookahead:
         """
         if not key.startswith(LOCK_PREFIX) or key in self._changed_keys:
             return False
+
         if self.copies.records.get(key) is None:
             record = self._present.records.get(key)
             ttl = self._present.ttls.get(key)
@@ -250,9 +251,11 @@ class SwitchLookahead:
         copies = self.copies
         before = self.copies.records[key]
         outcome = finish(short_commands.execute(self._executor, operation, index))
+
         if copies.records.get(key) is not before:
             self._work += work_of(0, len(before))
-            if not copies.has_value(key, before[head_bytes(before) :]):
+            old_value = before[head_bytes(before) :]
+            if not copies.has_value(key, old_value):
                 self._changed_keys.add(key)
                 return None
         return EarlyResult(copies.revision) if outcome is Outcome.DONE else None

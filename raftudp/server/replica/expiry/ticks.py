@@ -61,7 +61,10 @@ class Ticks:
     def step(self, now_us: int) -> tuple[list[Input], int]:
         """Advance the log's clock if that is needed. Returns the proposal of a tick, if any, and
         the units of work used."""
-        if work := sum(expiry.forget_ended_long() for expiry in self._expiries):
+        work = 0
+        for expiry in self._expiries:
+            work += expiry.forget_ended_long()
+        if work:
             return [], work
 
         if not self._is_needed():
@@ -78,6 +81,7 @@ class Ticks:
         # If the clock is behind the latest tick, that tick was refused or is still on its way, and
         # is proposed again. A copy changes nothing.
         if reading_us >= self._proposed.reading_us:
-            self._proposed = Tick(reading_us + min(now_us - self._since_us, TICK_US_MAXIMUM))
+            elapsed_us = min(now_us - self._since_us, TICK_US_MAXIMUM)
+            self._proposed = Tick(reading_us + elapsed_us)
             self._since_us = now_us
         return [CommandsProposed(PROPOSAL, [leader_command(self._proposed)])], COMMAND_WORK

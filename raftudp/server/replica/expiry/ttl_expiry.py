@@ -134,11 +134,11 @@ class TtlExpiry:
         return NOW if self._unswept else self._first_end_us()
 
     def _first_end_us(self) -> int:
-        keys = self._queue
-        locks = self._lock_queue
-        first_us = min(keys[0][0] if keys else NEVER, locks[0][0] if locks else NEVER)
-        for heap in self._unswept:
-            first_us = min(first_us, heap[0][0] if heap else NEVER)
+        first_us = NEVER
+        for heap in (self._queue, self._lock_queue, *self._unswept):
+            if heap:
+                due_us, _ = heap[0]
+                first_us = min(first_us, due_us)
         return first_us
 
     def is_late(self, now_us: int) -> bool:
@@ -201,11 +201,13 @@ class TtlExpiry:
         if self._is_current():
             for key in renewed:
                 self._begin(key, now_us)
+
             excess = len(self._queue) + len(self._lock_queue) - SWEEP_SLACK
             if excess > 0 and not self._unswept and excess > 2 * len(self._ttls):
                 self._unswept = [self._lock_queue, self._queue]
                 self._lock_queue = []
                 self._queue = []
+
             if self.is_loading or self._unswept:
                 self.alarm.set()
 
@@ -220,7 +222,8 @@ class TtlExpiry:
         the units of work used; 0 if nothing was to do."""
         work = 0
         while self._long and work < SMALL_WORK:
-            ttl = self._ttls.get(next(reversed(self._long)))
+            latest_key = next(reversed(self._long))
+            ttl = self._ttls.get(latest_key)
             if ttl is not None and ttl.is_long:
                 break
             self._long.popitem()
@@ -369,7 +372,8 @@ class TtlExpiry:
 
     def _enqueue(self, key: bytes) -> None:
         end_us = self._queued[key] = self._ends[key]
-        heappush(self._lock_queue if key.startswith(LOCK_PREFIX) else self._queue, (end_us, key))
+        queue = self._lock_queue if key.startswith(LOCK_PREFIX) else self._queue
+        heappush(queue, (end_us, key))
 
     @property
     def _ttls(self) -> TimesToLive:
@@ -426,8 +430,10 @@ class LeaseExpiry(TtlExpiry):
         names = list(islice(self._unlogged, SMALL_WORK // each_work))
         for name in names:
             del self._unlogged[name]
+
         if names:
-            renewals = [leader_command(LogRenewal(lease_id(name))) for name in names]
+            leases = map(lease_id, names)
+            renewals = [leader_command(LogRenewal(lease)) for lease in leases]
             proposals.append(CommandsProposed(PROPOSAL, renewals))
         return proposals, work + each_work * len(names)
 
@@ -438,7 +444,8 @@ class LeaseExpiry(TtlExpiry):
         names = [joined[at : at + size] for at in range(0, len(joined), size)]
         if self._is_leading:
             for name in names:
-                if self._renew(name, now_us) is None and self._must_log(name):
+                ttl_ms = self._renew(name, now_us)
+                if ttl_ms is None and self._must_log(name):
                     self._log_renewal(name, now_us)
         return Renewal(request.request, names, self._leadership)
 
@@ -447,7 +454,9 @@ class LeaseExpiry(TtlExpiry):
         if now_us >= self._logging_until_us:
             self._logging = set()
             self._logging_until_us = now_us + RETRY_US
-        if (renewal := (name, self._state_machine.store.clock.reading_us)) not in self._logging:
+
+        renewal = (name, self._state_machine.store.clock.reading_us)
+        if renewal not in self._logging:
             self._logging.add(renewal)
             self._unlogged[name] = None
             self.alarm.set()
@@ -467,8 +476,10 @@ class LeaseExpiry(TtlExpiry):
             ttls_ms = [None] * len(ttls_ms)
         elif unapplied is not None:
             for at, name in enumerate(renewal.names):
-                if unapplied.may_end(name) if ttls_ms[at] else unapplied.may_grant(name):
+                may_change = unapplied.may_end(name) if ttls_ms[at] else unapplied.may_grant(name)
+                if may_change:
                     ttls_ms[at] = None
+
         revision = (unapplied or self._state_machine.store).revision
         return RenewalAnswer(renewal.request, revision, tuple(ttls_ms))
 

@@ -119,7 +119,8 @@ class UnappliedCommands:
         `key` must start with one of `RIGHTS_PREFIXES`.
         """
         record = self._state_machine.store.records.get(key)
-        if record and (lease := lease_of(record)) and self.may_end(lease_name(lease)):
+        lease = lease_of(record) if record else 0
+        if lease and self.may_end(lease_name(lease)):
             return True
         return self._may_happen((_TOKEN, key)) or self._may_happen(_ANY_TOKEN)
 
@@ -197,8 +198,10 @@ class UnappliedCommands:
         """Record that the command at the index `_searched` may make this change."""
         changes = self._changes
         # Dropping the oldest change keeps their number within the most that were unapplied at once.
-        if changes and not self._may_happen(next(iter(changes))):
-            changes.popitem(last=False)
+        if changes:
+            oldest = next(iter(changes))
+            if not self._may_happen(oldest):
+                changes.popitem(last=False)
 
         changes[change] = self._searched
         changes.move_to_end(change)

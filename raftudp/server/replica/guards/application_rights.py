@@ -116,14 +116,13 @@ def may_run(operation: Operation) -> bool:
         case commands.RenewTtl(key):
             return application_may_change(key)
         case commands.Transaction(expected, puts, deletes):
-            changed = (*(key for key, _ in puts), *deletes)
-            return all(_is_visible(key) for key, _ in expected) and all(
-                map(application_may_change, changed)
-            )
+            written = [key for key, _ in puts]
+            may_compare = all(_is_visible(key) for key, _ in expected)
+            changed = (*written, *deletes)
+            return may_compare and all(map(application_may_change, changed))
         case keyspace.DeletePrefix(prefix):
-            has_lock = any(
-                start <= RESTORE_LOCK < end for start, end in deletable_intervals(prefix)
-            )
+            intervals = deletable_intervals(prefix)
+            has_lock = any(start <= RESTORE_LOCK < end for start, end in intervals)
             return _is_visible(prefix) and not has_lock
         case _:
             for kind, field in zip(declaration.fields, operation, strict=False):

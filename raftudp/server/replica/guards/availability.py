@@ -156,7 +156,9 @@ class Availability:
         """
         is_cut_off = self.status.leader is None or self.status.is_left_behind
         is_stalled = self._machine_stopped_at() > 0 or self._is_behind
-        return self.loss or (RefusalReason.NOT_READY if is_cut_off or is_stalled else None)
+        if is_cut_off or is_stalled:
+            return self.loss or RefusalReason.NOT_READY
+        return self.loss
 
 
 def leader_hint(status: ServerStatus) -> LeaderHint:

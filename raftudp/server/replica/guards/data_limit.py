@@ -132,7 +132,9 @@ class DataLimit:
             size_bytes = operation.memory_bytes
         else:
             restore = self._state_machine.restore
-            size_bytes = memory_of(operation) + (restore.memory_bytes if restore else 0)
+            size_bytes = memory_of(operation)
+            if restore:
+                size_bytes += restore.memory_bytes
         return size_bytes <= self.bytes_maximum + SYSTEM_RESERVE_BYTES
 
     def forget(self, command: CommandKey) -> None:
@@ -152,8 +154,9 @@ def _is_claim(txn: Txn) -> bool:
     """Whether a transaction deletes a key and writes one with a lease, as a worker does to take a
     job.
     """
-    deletes = any(isinstance(step, DeleteRange) for step in txn.success)
-    return deletes and any(isinstance(step, PutKey) and step.lease for step in txn.success)
+    if not any(isinstance(step, DeleteRange) for step in txn.success):
+        return False
+    return any(isinstance(step, PutKey) and step.lease for step in txn.success)
 
 
 def _reserve_for(operation: Operation, bytes_maximum: int) -> int:
@@ -171,6 +174,6 @@ def _reserve_for(operation: Operation, bytes_maximum: int) -> int:
         return UNLIMITED
     if key.startswith(_WITH_RESERVE):
         return SYSTEM_RESERVE_BYTES
-    return (
-        SYSTEM_RESERVE_BYTES // 2 if key.startswith((REQUEST_RECORD_PREFIX, ACCESS_PREFIX)) else 0
-    )
+    if key.startswith((REQUEST_RECORD_PREFIX, ACCESS_PREFIX)):
+        return SYSTEM_RESERVE_BYTES // 2
+    return 0

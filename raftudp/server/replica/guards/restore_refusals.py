@@ -36,6 +36,7 @@ def refuses_read(state: ReplicatedState, read: object) -> bool:
         case wire.LeaseRequest(lease=lease) | wire.LeaseCheck(lease=lease):
             return store.leases.get(lease) is None
         case Renewal(names=names):
-            return any(store.leases.get(lease_id(name)) is None for name in names)
+            leases = map(lease_id, names)
+            return any(store.leases.get(lease) is None for lease in leases)
         case _:
             return True

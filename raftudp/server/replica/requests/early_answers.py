@@ -86,8 +86,10 @@ class EarlyAnswers:
         """The alarm that says when `repeat_late` must be called."""
 
     def _deadline_us(self) -> int:
-        if self.parked and self._matters(next(iter(self.parked))):
-            return NOW
+        if self.parked:
+            oldest = next(iter(self.parked))
+            if self._matters(oldest):
+                return NOW
         return self._times[0][0] if self._times else NEVER
 
     def _matters(self, sent: _Sent) -> bool:
@@ -110,8 +112,11 @@ class EarlyAnswers:
             not request.wait_ms  # then the client knows by itself when the answer is late
             or len(self._times) >= 2 * WATCHES_MAXIMUM
             or not is_repeatable(answer)
-            or (budget := self._budget_of(origin.process, now_us)) is None
         ):
+            return
+
+        budget = self._budget_of(origin.process, now_us)
+        if budget is None:
             return
 
         name = (origin.process, request.key)
@@ -136,10 +141,15 @@ class EarlyAnswers:
         budgets = self._budgets
         known = budgets.pop(process, None)
         if len(budgets) >= CLIENTS_MAXIMUM:
-            if now_us < next(iter(budgets.values()))[1] + KEPT_US:
+            _, answered_us = next(iter(budgets.values()))
+            if now_us < answered_us + KEPT_US:
                 return None  # otherwise each client of a crowd would always have new credits
             budgets.popitem(last=False)
-        budget = known[0] if known else RepetitionBudget()
+
+        if known:
+            budget, _ = known
+        else:
+            budget = RepetitionBudget()
         budgets[process] = budget, now_us
         return budget
 
@@ -178,10 +188,14 @@ class EarlyAnswers:
         """Resend the answers whose clients have not asked again in time. Returns the units of
         work used."""
         work = 0
-        times = self._times
-        while work < allowance and self.parked and self._matters(next(iter(self.parked))):
-            work += self._repeat(self.parked.popitem(last=False)[0], now_us)
+        while work < allowance and self.parked:
+            oldest = next(iter(self.parked))
+            if not self._matters(oldest):
+                break
+            del self.parked[oldest]
+            work += self._repeat(oldest, now_us)
 
+        times = self._times
         while work < allowance and times:
             due_us, order, name, sent = times[0]
             is_open = self._sent.get(name) is sent

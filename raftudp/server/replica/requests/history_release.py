@@ -80,6 +80,7 @@ class HistoryRelease:
         soon_us = now_us + REPEATED_WITHIN_US
         if hold is None and not has_more:
             return
+
         is_shared = hold is not None and hold.until_us > soon_us and (is_first or hold.is_shared)
         until_us = now_us + NEXT_PAGE_US if has_more or is_shared else soon_us
         self._hold((reader, revision), _Hold(revision, until_us, is_shared), now_us)
@@ -98,7 +99,9 @@ class HistoryRelease:
         readers = self._readers
         readers[reader] = hold
         readers.move_to_end(reader)
-        if len(readers) > READERS_MAXIMUM or next(iter(readers.values())).until_us <= now_us:
+
+        oldest = next(iter(readers.values()))
+        if len(readers) > READERS_MAXIMUM or oldest.until_us <= now_us:
             readers.popitem(last=False)
 
     def step(self, now_us: int) -> int:

@@ -201,9 +201,11 @@ class Intake:
         size = CHANGE_WORK * len(request.gets) if isinstance(request, Read) else COMMAND_WORK
         if isinstance(request, Write):  # a repetition has another `attempt`
             name = (origin, cluster, request.process, request.commands)
-            size = work_of(CHANGE_WORK * len(request.commands), sum(map(len, request.commands)))
+            commands_bytes = sum(map(len, request.commands))
+            size = work_of(CHANGE_WORK * len(request.commands), commands_bytes)
         elif isinstance(request, Part | Run):
             size = intake_work(request)
+
         turns.add((origin.process, type(request)), name, steps(), now_us, size=size)
         self.update_backlog()
 

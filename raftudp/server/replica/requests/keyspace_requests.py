@@ -160,7 +160,11 @@ class KeyspaceRequests:
         return self._estimated_result(fetches, receipt) if fetches else encode_result(receipt, ())
 
     def _estimated_result(self, fetches: _Fetches, receipt: Receipt) -> Stepwise[bytes]:
-        yield sum(SMALL_WORK if fetch.end else 1 for fetch, _ in fetches)
+        estimate = 0
+        for fetch, _ in fetches:
+            estimate += SMALL_WORK if fetch.end else 1
+        yield estimate
+
         return (yield from self._with_pages(fetches, receipt))
 
     def _with_pages(self, fetches: _Fetches, receipt: Receipt) -> Stepwise[bytes]:
@@ -169,6 +173,7 @@ class KeyspaceRequests:
         store = self._state_machine.store
         room = CALL_RESULT_BYTES_MAXIMUM - len(encode_result(receipt, ())) - len(receipt.changes)
         room -= _PAGE_OVERHEAD_BYTES
+
         before = receipt.before - store.revisions.offset
         is_known = receipt.before > store.revisions.before_advance
         pages: list[Page | None] = []
@@ -201,11 +206,13 @@ class KeyspaceRequests:
             case TxnRequest():
                 return (yield from self._transaction(request))
             case LeaseRequest() | LeaseCheck():
-                yield 1 if request.first_key is None else _lease_page_keys(request)
+                estimate = 1 if request.first_key is None else _lease_page_keys(request)
+                yield estimate
                 return (yield from self._lease(request, now_us))
             case LeasesRequest(number, after):
                 yield LIST_ITEMS_MAXIMUM
-                names, more = store.leases.times.page(None if after is None else lease_name(after))
+                after_name = None if after is None else lease_name(after)
+                names, more = store.leases.times.page(after_name)
                 revision = store.revision
                 leases = tuple(map(lease_id, names))
                 yield SEEK_WORK + len(leases)
@@ -226,9 +233,12 @@ class KeyspaceRequests:
         keyspace = self._state_machine.keyspace
         size_bytes = len(request.transaction)
         branches = None if size_bytes > 4 * SMALL_WORK else decode_reading(request.transaction)
-        yield size_bytes if branches is None else keyspace.work_of(branches)
+        estimate = size_bytes if branches is None else keyspace.work_of(branches)
+        yield estimate
+
         branches = branches or decode_reading(request.transaction)
         yield work_of(decoding_work(branches), size_bytes)
+
         try:
             receipt = yield from keyspace.read_only(branches)
         except ChangesMissing:
@@ -251,7 +261,8 @@ class KeyspaceRequests:
                 more=False,
             )
 
-        left_us = max(0, (self.expiry.left_us(lease_name(lease), now_us) or 0) - LEASE_MARGIN_US)
+        until_expiry_us = self.expiry.left_us(lease_name(lease), now_us) or 0
+        left_us = max(0, until_expiry_us - LEASE_MARGIN_US)
 
         keys: list[bytes] = []
         revision = store.revision
@@ -263,9 +274,10 @@ class KeyspaceRequests:
             count = LIST_ITEMS_MAXIMUM
             yield work_of(SEEK_WORK + 2 * visited, sum(map(len, keys)))
 
-        count = bisect_right(list(accumulate(map(len, keys))), LIST_BYTES_MAXIMUM)
-        more = first_key is not None or count < len(keys)
-        keys = keys[:count]
+        totals_bytes = list(accumulate(map(len, keys)))
+        fitting_count = bisect_right(totals_bytes, LIST_BYTES_MAXIMUM)
+        more = first_key is not None or fitting_count < len(keys)
+        keys = keys[:fitting_count]
         return LeaseAnswer(
             request=number,
             failure=Failure.NONE,
@@ -281,7 +293,10 @@ class KeyspaceRequests:
         is absent or has no lease.
         """
         record = self._state_machine.store.records.get(key)
-        return None if record is None else self.expiry.left_us(lease_name(lease_of(record)), now_us)
+        if record is None:
+            return None
+        name = lease_name(lease_of(record))
+        return self.expiry.left_us(name, now_us)
 
 
 def _lease_page_keys(request: LeaseRequest | LeaseCheck) -> int:

@@ -153,7 +153,8 @@ class LargeMessages:
         if self._timers:
             due_us = min(due_us, self._timers[0][0])
         if self.deferred:
-            due_us = min(due_us, next(iter(self.deferred.values())).due_us)
+            earliest = next(iter(self.deferred.values()))
+            due_us = min(due_us, earliest.due_us)
         return due_us
 
     def is_due(self, now_us: int) -> bool:
@@ -247,7 +248,11 @@ class LargeMessages:
 
     def send_pages(self, origin: Origin, request: int, pages: Series, now_us: int) -> None:
         """Send the pages of a list. Each is taken from `pages` when the link has room for it."""
-        client = None if self.note_request(origin, request, now_us) else self._client_for(origin)
+        is_answered = self.note_request(origin, request, now_us)
+        if is_answered:
+            return
+
+        client = self._client_for(origin)
         if client is not None and len(client.lists) < LISTS_PER_CLIENT_MAXIMUM:
             client.lists[request] = pages
             self._wake(client, now_us)
@@ -298,9 +303,8 @@ class LargeMessages:
 
             size = client.sender.body_bytes
             bytes_maximum = room * BYTES_PER_KEY * size // (size + DATAGRAM_WORK * BYTES_PER_KEY)
-            parts = client.sender.take_parts(
-                now_us, max(bytes_maximum, 1), max(room // RUN_WORK, 1)
-            )
+            runs_maximum = max(room // RUN_WORK, 1)
+            parts = client.sender.take_parts(now_us, max(bytes_maximum, 1), runs_maximum)
             self._note_ended(client, now_us)
             if not client.sender:
                 self._uplink.release(client.sender.path)
@@ -329,9 +333,11 @@ class LargeMessages:
         if client is None:
             if len(self._clients) >= TRANSFERS_MAXIMUM:
                 idle = (key for key, one in self._clients.items() if one.due_us == NEVER)
-                if self._clients.pop(next(idle, b""), None) is None:
+                dropped = self._clients.pop(next(idle, b""), None)
+                if dropped is None:
                     return None
             client = self._clients[origin.process] = _Client(origin, self._body_bytes(origin))
+
         self._clients.move_to_end(origin.process)
         client.origin = origin
         return client

@@ -158,7 +158,8 @@ class LockQueues:
         queue.waiting[place] = _Waiting(origin, request, until_us)
 
         self._due.setdefault(request.key, False)
-        self._look_at(request.key, until_us if request.wait_ms else 0)
+        check_us = until_us if request.wait_ms else 0
+        self._look_at(request.key, check_us)
         self.alarm.set()
 
     def expect_releases(self, keys: Sequence[bytes], now_us: int) -> None:
@@ -196,7 +197,11 @@ class LockQueues:
     def is_reserved(self, key: bytes, now_us: int) -> bool:
         """Whether clients wait for this lock, and this newly elected leader has not offered it
         to any of them yet."""
-        if now_us >= self._rejoined_us + TICK_US or (queue := self.by_key.get(key)) is None:
+        if now_us >= self._rejoined_us + TICK_US:
+            return False
+
+        queue = self.by_key.get(key)
+        if queue is None:
             return False
         return bool(queue.waiting) and queue.next_us < self._rejoined_us
 
@@ -227,9 +232,14 @@ class LockQueues:
 
     def _visit_due(self, allowance: int, now_us: int) -> None:
         due = self._due
-        due.update((key, False) for key in self._changed(2 * allowance) if key not in due)
-        for tick_us in [tick_us for tick_us in self._ticks if tick_us <= now_us]:
-            due.update(dict.fromkeys(self._ticks.pop(tick_us), True))
+        for key in self._changed(2 * allowance):
+            if key not in due:
+                due[key] = False
+
+        passed_ticks_us = [tick_us for tick_us in self._ticks if tick_us <= now_us]
+        for tick_us in passed_ticks_us:
+            keys = self._ticks.pop(tick_us)
+            due.update(dict.fromkeys(keys, True))
 
         end = self._work + allowance
         while due and self._work < end:
@@ -250,6 +260,7 @@ class LockQueues:
         history = self._state_machine.history
         if since == self._searched:
             return []
+
         keys = history.keys_after(since, allowance * PASSED_PER_KEY)
         if keys is None:  # any of the locks may have been released
             self._work += 2 * len(self.by_key) // PASSED_PER_KEY
@@ -260,7 +271,9 @@ class LockQueues:
     def _look_at(self, key: bytes, when_us: int) -> None:
         """Schedule a check of this lock's queue for `when_us`, rounded up to a multiple of
         `TICK_US`."""
-        self._ticks.setdefault(-(-when_us // TICK_US) * TICK_US, {})[key] = None
+        tick_us = -(-when_us // TICK_US) * TICK_US
+        keys = self._ticks.setdefault(tick_us, {})
+        keys[key] = None
 
     def _tell_next(self, key: bytes, now_us: int) -> None:
         """Offer a lock to the next client, if it is free and was not just offered to another

@@ -107,6 +107,7 @@ def failure_of(machine: ReplicatedState, request: Watch, search: Search) -> Watc
     or None if there is no failure."""
     if not request.for_etcd or search.kept:
         return None
+
     place = request.place
     revisions = machine.store.revisions
     is_new = request.is_new and search.place.after == index_after(request, revisions)
@@ -133,7 +134,8 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[Wat
         current = machine.store.revision
         revision_of = revisions.offset.__add__
 
-    if place.after < (known := revisions.first_known):
+    known = revisions.first_known
+    if place.after < known:
         return WatchResult(_lacking(form, Loss.DROPPED, revision_of(known)))
 
     try:
@@ -144,24 +146,27 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[Wat
         if kept:
             return WatchResult(_lacking(form, Loss.RESTORED, kept.index + offset))
         begins_after = max(store.history.begins_after, missing.index)
-        return WatchResult(
-            _lacking(form, _loss_of(machine, place, missing), revision_of(begins_after))
-        )
+        loss = _loss_of(machine, place, missing)
+        return WatchResult(_lacking(form, loss, revision_of(begins_after)))
 
-    if has_more := reached.after < changed_at:
+    has_more = reached.after < changed_at
+    if has_more:
         end = reached._replace(after=revision_of(reached.after))
     elif kept:
         end = Place(kept.index + offset)
     else:
         end = Place(current) if events or current > asked.after else asked
+
     if revisions.offset:
-        events = [StoredEvent(revision_of(event[0]), *event[1:]) for event in events]
+        events = [
+            StoredEvent(revision_of(index), key, record, previous)
+            for index, key, record, previous in events
+        ]
     quiet_until = None if events or kept else changed_at
 
     if form is EventsAnswer:
-        return WatchResult(
-            EventsAnswer(0, Failure.NONE, current, end, tuple(events)), quiet_until, has_more
-        )
+        answer = EventsAnswer(0, Failure.NONE, current, end, tuple(events))
+        return WatchResult(answer, quiet_until, has_more)
 
     changes = list(map(change_of, events))
     data = encode_page(changes)

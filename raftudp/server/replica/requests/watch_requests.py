@@ -142,6 +142,7 @@ class Watches:
                 self._budget.count_dropped()
                 self._responses.add_refused(origin, RefusalReason.OVERLOADED, request.request)
                 return
+
             watch = _Watch(origin, request, common_prefix(request.key, request.end))
             self.pending[origin.process, request.request] = watch
             if self._has_all_changes(request):
@@ -184,7 +185,8 @@ class Watches:
             return 0
 
         work = self._find_changed(2 * allowance)
-        if (tick_us := min(self._ends, default=NEVER)) <= now_us:
+        tick_us = min(self._ends, default=NEVER)
+        if tick_us <= now_us:
             work += self._end_waiting(tick_us, now_us)
 
         for _ in range(max(1, allowance // CHANGE_WORK)):
@@ -238,7 +240,11 @@ class Watches:
         work = len(keys) * len(self._lengths) // PASSED_PER_KEY
         waiting = self._without_changes
         changed = [key[:length] for length in self._lengths for key in keys]
-        woken = {prefix: self._take(prefix) for prefix in changed if prefix in waiting}
+
+        woken = {}
+        for prefix in changed:
+            if prefix in waiting:
+                woken[prefix] = self._take(prefix)
         if woken:
             self._woken.append((since, woken))
         return work + len(woken) // 2
@@ -311,7 +317,8 @@ class Watches:
                 self._let_wait(watch)
                 break
 
-            if quiet_until is not None and (refusal := self._refusal_of_quiet(request)):
+            refusal = None if quiet_until is None else self._refusal_of_quiet(request)
+            if refusal:
                 self._refuse(watch, refusal)
             else:
                 self._end(watch)

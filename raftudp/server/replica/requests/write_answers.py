@@ -142,7 +142,8 @@ class WriteAnswers:
         self, origin: Origin, called: Called, steps: Stepwise[bytes]
     ) -> Stepwise[int]:
         try:
-            called = called._replace(data=(yield from steps))
+            data = yield from steps
+            called = called._replace(data=data)
         except EncodeError as error:
             self.responses.add_failure(origin, called, error)
             return 0
@@ -162,6 +163,7 @@ class WriteAnswers:
         client_id, _, sequence = key
         revision, receipt = result
         self.served += 1
+
         if not sequence:
             self._answer_opening(origin, client_id, revision)
         elif receipt is None:

@@ -48,12 +48,12 @@ class WritePreparation:
                 return with_operation(data, failing)
             return self._with_time(data, operation)
         elif type(operation) is SwitchRestore:
-            switch = operation._replace(clock_revision=revision_by_clock(self._time_of_day_us()))
+            clock_revision = revision_by_clock(self._time_of_day_us())
+            switch = operation._replace(clock_revision=clock_revision)
             return with_operation(data, switch)
         elif type(operation) is AdvanceRevision:
-            timed = AdvanceRevision(
-                max(operation.minimum, revision_by_clock(self._time_of_day_us()))
-            )
+            clock_revision = revision_by_clock(self._time_of_day_us())
+            timed = AdvanceRevision(max(operation.minimum, clock_revision))
             return with_operation(data, timed)
         return data
 

@@ -116,7 +116,8 @@ class WorkBudget:
         because it can begin its next iteration at once.
         """
         foreground = min(2 * self.share - self.requests - self.commands, self.share)
-        least = self.share // (8 if is_idle else 32)
+        divisor = 8 if is_idle else 32
+        least = self.share // divisor
         reads = max(foreground, 2 * least, 1)
         housekeeping = max(foreground // 2, least, 1)
         self.reads += reads

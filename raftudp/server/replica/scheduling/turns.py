@@ -110,14 +110,16 @@ class WorkQueues:
         if self.repeat(name, now_us):
             return True
 
-        own = [
-            queue.size
-            for is_long in (False, True)
-            if (queue := self._queues.get((caller, is_long)))
-        ]
+        own_sizes = []
+        for is_long in (False, True):
+            queue = self._queues.get((caller, is_long))
+            if queue:
+                own_sizes.append(queue.size)
+
         most = self._size_maximum
-        is_full = self._size >= (most if own else most + most // 2)
-        if is_full or sum(own) >= most // WAITING_PER_CALLER_DIVISOR:
+        total_maximum = most if own_sizes else most + most // 2
+        is_full = self._size >= total_maximum
+        if is_full or sum(own_sizes) >= most // WAITING_PER_CALLER_DIVISOR:
             self._budget.count_dropped()
             return False
 
@@ -179,9 +181,11 @@ class WorkQueues:
             if not job.has_begun:
                 job.has_begun = True
                 work = COMMAND_WORK
-                if (estimate := next(job.steps)) > SMALL_WORK:
+                estimate = next(job.steps)
+                if estimate > SMALL_WORK:
+                    caller, _ = key
                     queue.size -= queue.jobs.popleft().size
-                    self._enqueue((key[0], True), job, estimate)
+                    self._enqueue((caller, True), job, estimate)
                     return work + 2 * SEEK_WORK  # an estimate may count the keys of two blocks
                 work += next(job.steps)
             while work < allowance:

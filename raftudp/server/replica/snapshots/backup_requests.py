@@ -128,7 +128,8 @@ class Backups:
         if not data:
             return None
         self._sent.add(number)
-        return BackupBlock(request.request, index, blocks, self._size_bytes if blocks else 0, data)
+        total_bytes = self._size_bytes if blocks else 0
+        return BackupBlock(request.request, index, blocks, total_bytes, data)
 
     @property
     def _is_fetched(self) -> bool:
@@ -179,6 +180,7 @@ class Backups:
         data, work = self._read()
         self._rest += data
         self._size_bytes += len(data)
+
         while len(self._rest) >= BACKUP_BLOCK_BYTES:
             self._blocks.append(bytes(self._rest[:BACKUP_BLOCK_BYTES]))
             del self._rest[:BACKUP_BLOCK_BYTES]
@@ -189,9 +191,11 @@ class Backups:
 
     def _read(self) -> tuple[bytes, int]:
         if self._tail is not None:
-            if not (data := next(self._tail, b"")):
+            data = next(self._tail, b"")
+            if not data:
                 self._tail = None
             return data, work_of(RECORD_ENTRIES, len(data))
+
         assert self._source is not None
         data = self._source.read()
         work = self._source.work

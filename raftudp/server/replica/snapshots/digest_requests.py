@@ -59,6 +59,7 @@ class Digests:
         index = request.index
         applied = self._state_machine.last_applied
         digest = self._digests.get(index)
+
         # Once the next command has begun, the store is never at `applied` again.
         earliest = applied + 1 if self._state_machine.is_applying else applied
         if digest is None and index >= earliest:
@@ -66,6 +67,7 @@ class Digests:
             if len(self._digests) < DIGESTS_MAXIMUM:
                 digest = self._digests[index] = _Digest(now_us)
                 self._find_next()
+
         if digest is None:
             return DigestAnswer(request.request, applied, False, b"", 0)
         digest.asked_us = now_us
@@ -102,6 +104,7 @@ class Digests:
             content.add(taken)
             size_bytes = sum(map(len, taken.records)) if isinstance(taken, RecordsSlice) else 0
             return work_of(SEEK_WORK + slice_work(taken), size_bytes)
+
         frozen.release()
         self._current = None
         digest = self._digests[index]

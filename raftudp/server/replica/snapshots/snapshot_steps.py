@@ -185,11 +185,18 @@ class OutgoingSnapshots:
         end = min(begin + wanted.pieces * wanted.piece_bytes, self.size_bytes)
         if wanted.source != self._snapshot or begin >= end:
             return None
+
         offsets = self._offsets
-        data = b"".join(
-            memoryview(self._bytes(place))[max(0, begin - offsets[place]) : end - offsets[place]]
-            for place in range(bisect_right(offsets, begin) - 1, bisect_left(offsets, end))
-        )
+        first_place = bisect_right(offsets, begin) - 1
+        end_place = bisect_left(offsets, end)
+
+        views = []
+        for place in range(first_place, end_place):
+            block = memoryview(self._bytes(place))
+            offset = offsets[place]
+            views.append(block[max(0, begin - offset) : end - offset])
+
+        data = b"".join(views)
         return run_of(wanted.message._replace(data=data), wanted.piece_bytes)
 
     def _bytes(self, place: int) -> bytes:
@@ -199,7 +206,8 @@ class OutgoingSnapshots:
             return block
         encoded[place] = encoded.pop(place, b"") or encode_slice(block)
         if len(encoded) > ENCODED_SLICES_KEPT:
-            del encoded[next(iter(encoded))]
+            oldest = next(iter(encoded))
+            del encoded[oldest]
         return encoded[place]
 
     def release(self) -> None:
@@ -318,6 +326,7 @@ class _Transfer:
         head = self._decoder.head
         if head is not None and head.index != self.index:
             raise DecodeError("the index of the snapshot differs from that of its pieces")
+
         if self._decoder.is_complete:
             assert head is not None
             if self._waiting or self.count not in {0, self._next}:
@@ -384,9 +393,12 @@ class IncomingSnapshots:
     def is_congested(self) -> bool:
         """Whether too many bytes wait to be loaded, or for the disk."""
         transfer = self._transfer
-        if transfer is None or transfer.is_behind or transfer.stream is None:
-            return transfer is not None and transfer.is_behind
-        return transfer.stream.backlog_bytes >= SNAPSHOT_BACKLOG_BYTES
+        if transfer is None:
+            return False
+        if transfer.is_behind:
+            return True
+        stream = transfer.stream
+        return stream is not None and stream.backlog_bytes >= SNAPSHOT_BACKLOG_BYTES
 
     def receive(self, piece: PieceReceived) -> SnapshotDamaged | None:
         """Store a piece of a snapshot, or a run of consecutive pieces, until it is loaded. Returns

@@ -165,7 +165,9 @@ class SnapshotWork:
         return work
 
     def _produce(self) -> int:
-        self._core_inputs += filter(None, [self._outgoing.produce()])
+        produced = self._outgoing.produce()
+        if produced is not None:
+            self._core_inputs.append(produced)
         return self._outgoing.work
 
     def _encode(self, produce: Callable[[], int], now_us: int) -> int:
@@ -199,7 +201,10 @@ class SnapshotWork:
         units of work used. While `is_transferring`, call it after each step."""
         if outputs.installed is not None:
             self._install(outputs.installed)
-        self._core_inputs += filter(None, map(self._incoming.receive, outputs.pieces_received))
+        for piece in outputs.pieces_received:
+            damaged = self._incoming.receive(piece)
+            if damaged is not None:
+                self._core_inputs.append(damaged)
 
         was_wanted = self._is_wanted
         self._is_wanted = False
@@ -418,6 +423,7 @@ class SnapshotWork:
         self.backups.drop_unfinished()
         self.digests.abandon()
         self._outgoing.release()
+
         arrived = self._incoming.take_state_machine()
         self._state_machine.swap(arrived)
         assert self._state_machine.last_applied == head.index
