@@ -113,7 +113,7 @@ class Dispatcher:
             if (type(permitted) is Read or type(permitted) is wire.RangePages) and (
                 self._availability.serves(cluster)
             ):
-                self._reads.receive(origin, permitted, False, now_us)
+                self._reads.receive(origin, permitted, is_empty=False, now_us=now_us)
             elif permitted is not None:
                 return self._dispatch(origin, permitted, cluster, now_us) + intake_work(request)
         except DecodeError:

@@ -138,7 +138,9 @@ class SelfReport:
     def _tell_restore(self, request: int) -> admin_wire.RestoreAnswer:
         state = self._state_machine
         if state.restore is None:
-            return admin_wire.RestoreAnswer(request, 0, False, 0, ())
+            return admin_wire.RestoreAnswer(
+                request, restore_id=0, keys_only=False, leases=0, prefixes=()
+            )
         begin = state.restore.begin
         # A new cluster uses its class only from the first call on, so `in_use` would not do.
         keys_only = state.own_machine.latest is not None and not begin.machine

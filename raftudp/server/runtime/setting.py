@@ -73,4 +73,5 @@ _YES_OR_NO: Final = click.Choice(
 
 def yes_or_no(text: str) -> bool:
     """Parse a boolean as click does, but without abbreviations such as `y`. Empty means no."""
-    return bool(click.BOOL(_YES_OR_NO(text or "no")))
+    word = _YES_OR_NO(text or "no")
+    return bool(click.BOOL(word))

@@ -52,6 +52,7 @@ class StandIn:
                 self._wake()
                 self._turn.acquire()
                 self._is_owner_back = False
+
         if self._failure is not None:
             raise self._failure
 

@@ -75,7 +75,7 @@ def search_of(request: Watch, origin: Origin, revisions: Revisions, searched: in
         intervals = USER_KEYS.of_range(request.key, request.end)
         return Search(tuple(intervals), place, request.with_previous, EventsAnswer, revisions)
     intervals = view_of(is_application=origin.is_application).of_range(request.key, request.end)
-    return Search(tuple(intervals), place, False, WatchPage, revisions)
+    return Search(tuple(intervals), place, with_previous=False, form=WatchPage, revisions=revisions)
 
 
 def search_before_switch(

@@ -119,7 +119,9 @@ class Backups:
         blocks = len(self._blocks) if is_whole else 0
         if number >= len(self._blocks):
             is_too_far = is_whole and number >= blocks + BACKUP_BLOCKS_AHEAD
-            return None if is_too_far else BackupBlock(request.request, index, 0, 0, b"")
+            if is_too_far:
+                return None
+            return BackupBlock(request.request, index, blocks=0, size_bytes=0, data=b"")
 
         received = max(0, number - BACKUP_BLOCKS_AHEAD)
         self._blocks[:received] = [b""] * received

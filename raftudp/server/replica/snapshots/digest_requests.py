@@ -69,9 +69,17 @@ class Digests:
                 self._find_next()
 
         if digest is None:
-            return DigestAnswer(request.request, applied, False, b"", 0)
+            return DigestAnswer(
+                request.request, applied, is_expected=False, digest=b"", keys_count=0
+            )
         digest.asked_us = now_us
-        return DigestAnswer(request.request, applied, True, digest.value, digest.keys_count)
+        return DigestAnswer(
+            request.request,
+            applied,
+            is_expected=True,
+            digest=digest.value,
+            keys_count=digest.keys_count,
+        )
 
     @property
     def is_computing(self) -> bool:

@@ -44,7 +44,7 @@ class DataWarnings:
         self._refused = refused
         self._bytes_maximum = bytes_maximum
 
-        least = NEARLY_FULL_PERCENT if before is Fullness.NORMAL else NO_LONGER_PERCENT
+        least_percent = NEARLY_FULL_PERCENT if before is Fullness.NORMAL else NO_LONGER_PERCENT
         if (has_refused and not is_raised) or memory_bytes >= bytes_maximum:
             self.fullness = Fullness.FULL
             self._full_at_bytes = memory_bytes
@@ -54,7 +54,7 @@ class DataWarnings:
             and memory_bytes * 100 > self._full_at_bytes * ROOM_AGAIN_PERCENT
         ):
             return False
-        elif memory_bytes * 100 >= bytes_maximum * least:
+        elif memory_bytes * 100 >= bytes_maximum * least_percent:
             self.fullness = Fullness.NEARLY_FULL
         else:
             self.fullness = Fullness.NORMAL

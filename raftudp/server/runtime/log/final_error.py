@@ -27,11 +27,14 @@ def report(
     lines = _as_written(error, from_environment).splitlines()
     chosen = (options.get("log_format") or "").lower()
     log_format = LogFormat(chosen) if chosen in LogFormat else LogFormat.AUTO
+
     is_terminal = sys.__stdout__ is not None and sys.__stdout__.isatty()
     is_printed = is_terminal and log_format is LogFormat.AUTO
+
     if not is_printed:
         configure_logging(log_format, "error")
-        _log(Telemetry(options.get("name") or ""), error, lines)
+        telemetry = Telemetry(options.get("name") or "")
+        _log(telemetry, error, lines)
     if is_printed or (not is_terminal and os.isatty(2)):
         for line in lines:
             click.echo(f"raftudp serve: {line}", err=True)

@@ -46,7 +46,8 @@ class LossyPaths:
         for name in list(self._samples):
             if name not in heard or status.term != self._term:
                 del self._samples[name]
-                if self.percents.pop(name, 0):
+                reported_percent = self.percents.pop(name, 0)
+                if reported_percent:
                     why = f"{name} is silent" if status.followers else "only a leader does that"
                     message = f"{leader} no longer measures the loss to {name}: {why}."
                     lines.append(NewsLine(logging.INFO, "path_unmeasured", message, name))
@@ -55,7 +56,12 @@ class LossyPaths:
         if now_us < self._due_us:
             return lines
         self._due_us = now_us + PERIOD_US
-        return lines + [line for one in heard.values() if (line := self._judge(leader, one))]
+
+        for follower in heard.values():
+            line = self._judge(leader, follower)
+            if line is not None:
+                lines.append(line)
+        return lines
 
     def _judge(self, leader: str, latest: FollowerStatus) -> NewsLine | None:
         name = latest.name
@@ -92,4 +98,6 @@ class LossyPaths:
 
 def _percent(first: FollowerStatus, last: FollowerStatus) -> int:
     lost = max(0, last.lost_count - first.lost_count)  # a late answer lowers the count
-    return round(100 * lost / max(1, lost + last.arrived_count - first.arrived_count))
+    arrived = last.arrived_count - first.arrived_count
+    total = max(1, lost + arrived)
+    return round(100 * lost / total)

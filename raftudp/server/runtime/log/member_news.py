@@ -64,6 +64,7 @@ class MemberNews:
             self._silent = set()
             self._planned = {}
             self._whole_updates = 0
+
         by_name = {follower.name: follower for follower in status.followers}
         followers = {
             member: by_name[member.name]
@@ -72,6 +73,7 @@ class MemberNews:
         }
         self._silent &= followers.keys()
         self._planned = {one: us for one, us in self._planned.items() if one in followers}
+
         lines: list[NewsLine] = []
         for member, follower in followers.items():
             if member in restarted:
@@ -82,6 +84,7 @@ class MemberNews:
         if lines or not is_complete or status.membership != self._membership:
             self._whole_updates = 0
         self._membership = status.membership
+
         if is_complete and self._all_have_data(status, followers.values()):
             self._whole_updates += 1
             if self._whole_updates == WHOLE_UPDATES:

@@ -71,8 +71,10 @@ class RestoreLog:
             message = "The restore was cancelled. The data is as it was before."
             self._log(logging.WARNING, "restore_cancelled", message=message)
 
-        if pending != self._pending and (report := report_of(state)):
-            self._log_pending(report, cluster_id)
+        if pending != self._pending:
+            report = report_of(state)
+            if report is not None:
+                self._log_pending(report, cluster_id)
 
         self._pending = pending
         self._switched_at = state.switched_at
@@ -80,9 +82,12 @@ class RestoreLog:
 
     def _log_pending(self, report: RestoreReport, cluster_id: bytes | None) -> None:
         found = pending_restore(report._replace(file=repr(report.file)), self._site, cluster_id)
-        self._log(
-            logging.ERROR if report.is_interrupted else logging.WARNING,
-            "restore_interrupted" if report.is_interrupted else "restore_began",
-            message=found.problem,
-            what_to_do=found._replace(problem="").line,
-        )
+        if report.is_interrupted:
+            level = logging.ERROR
+            event = "restore_interrupted"
+        else:
+            level = logging.WARNING
+            event = "restore_began"
+
+        what_to_do = found._replace(problem="").line
+        self._log(level, event, message=found.problem, what_to_do=what_to_do)

@@ -90,4 +90,12 @@ def printable(text: str) -> str:
     """Escape control characters, so that a log can't send commands to a terminal."""
     if text.isprintable():
         return text
-    return "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text.expandtabs())
+
+    shown = []
+    for character in text.expandtabs():
+        if character.isprintable():
+            shown.append(character)
+        else:
+            escaped = ascii(character)[1:-1]  # without the quotes
+            shown.append(escaped)
+    return "".join(shown)

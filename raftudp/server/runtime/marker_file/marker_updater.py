@@ -65,7 +65,7 @@ class MarkerUpdater:
 
         # The term is compared too, because another leader may have written the file in between.
         known = (status.cluster, status.term, status.membership, seen)
-        if known != self._tried or (self._retry_us is not None and self._clock() >= self._retry_us):
+        if known != self._tried or self._is_retry_due():
             self._tried = known
             self._is_busy = True
             self._start(lambda: self._write(marker, status))
@@ -79,18 +79,24 @@ class MarkerUpdater:
             )
         self._logged = self.problem
 
+    def _is_retry_due(self) -> bool:
+        return self._retry_us is not None and self._clock() >= self._retry_us
+
     def _write(self, marker: Marker, status: ServerStatus) -> None:
         try:
             content = marker.read()
             wanted = _wanted(content, status, is_own=self._is_own)
             if wanted is None or wanted == content:
                 is_done = wanted is not None
+            elif content:
+                is_done = marker.replace(content, wanted)
             else:
-                is_done = marker.replace(content, wanted) if content else marker.create(wanted)
+                is_done = marker.create(wanted)
             self.problem = None
         except FoundingError as error:
             is_done = False
             self.problem = str(error)
+
         self._retry_us = None if is_done else self._clock() + RETRY_US
         self._is_busy = False
 
@@ -119,11 +125,21 @@ def _wanted(
         return None  # `init` or `recover` is still at work
 
     members = tuple((member.name, member.address) for member in status.membership.members)
+    if _lists_exactly(content, members):
+        return content
+    return content._replace(current_members=members)
+
+
+def _lists_exactly(content: MarkerContent, members: tuple[tuple[str, str], ...]) -> bool:
+    """Whether the marker file has these names and addresses, and no other member."""
     recorded = dict(content.servers)
-    is_current = len(recorded) == len(members) and all(
-        name in recorded and is_short_form(recorded[name], address) for name, address in members
-    )
-    return content if is_current else content._replace(current_members=members)
+    if len(recorded) != len(members):
+        return False
+
+    for name, address in members:
+        if name not in recorded or not is_short_form(recorded[name], address):
+            return False
+    return True
 
 
 def _is_obsolete(content: MarkerContent | None, status: ServerStatus) -> bool:

@@ -118,6 +118,7 @@ class MarkerWatch:
             self._matched_us = now_us
         if cluster is None or now_us - self._matched_us < MISMATCH_US:
             return None
+
         facts = {"file": marker, "epoch": cluster.epoch, "ours": cluster.cluster_id.hex()}
         if content is None:
             return OWN_MARKER_MISSING.format(**facts)

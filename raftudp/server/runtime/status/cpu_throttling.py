@@ -56,9 +56,16 @@ class CpuThrottling:
     def _sample_percent(self, file: Path) -> int:
         samples = self._samples[file]
         try:
-            counts = dict(line.split() for line in file.read_text().splitlines())
+            lines = file.read_text().splitlines()
+            counts = dict(line.split() for line in lines)
             samples.append((int(counts["nr_periods"]), int(counts["nr_throttled"])))
         except OSError, KeyError, ValueError:  # a group without the controller has no counts
             return 0
-        periods, throttled = (new - old for old, new in zip(samples[0], samples[-1], strict=True))
-        return 100 * throttled // max(periods, throttled) if throttled >= PERIODS_MINIMUM else 0
+
+        first_periods, first_throttled = samples[0]
+        last_periods, last_throttled = samples[-1]
+        periods = last_periods - first_periods
+        throttled = last_throttled - first_throttled
+        if throttled < PERIODS_MINIMUM:
+            return 0
+        return 100 * throttled // max(periods, throttled)

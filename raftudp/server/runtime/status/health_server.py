@@ -191,8 +191,9 @@ class _Handler(BaseHTTPRequestHandler):
         now_us = self.server.clock()
         match self.path.partition("?")[0]:
             case "/livez":
-                live = health.is_live(now_us)
-                self._answer(live, "live" if live else health.why_not_live())
+                is_live = health.is_live(now_us)
+                text = "live" if is_live else health.why_not_live()
+                self._answer(is_live, text)
             case "/readyz":
                 self._answer(*health.readiness(now_us))
             case "/metrics":
@@ -202,7 +203,8 @@ class _Handler(BaseHTTPRequestHandler):
                 self._send(404, "text/plain", b"/livez, /readyz or /metrics\n")
 
     def _answer(self, good: bool, text: str) -> None:
-        self._send(200 if good else 503, "text/plain; charset=utf-8", f"{text}\n".encode())
+        status = 200 if good else 503
+        self._send(status, "text/plain; charset=utf-8", f"{text}\n".encode())
 
     def _send(self, status: int, content_type: str, body: bytes) -> None:
         self.send_response(status)

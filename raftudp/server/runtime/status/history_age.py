@@ -3,7 +3,7 @@ timestamps.
 """
 
 from collections import deque
-from typing import Final
+from typing import Final, NamedTuple
 
 SAMPLES: Final = 100
 """The resolution with which the age of the history of changes is estimated. The time between two
@@ -12,11 +12,16 @@ samples are kept.
 """
 
 
+class _Sample(NamedTuple):
+    applied_index: int
+    taken_us: int
+
+
 class HistoryAge:
     """Remembers when the replica had applied which log index."""
 
     def __init__(self) -> None:
-        self._samples: deque[tuple[int, int]] = deque()
+        self._samples: deque[_Sample] = deque()
 
     def seconds(self, begins_after: int, applied: int, now_us: int) -> int:
         """Return a lower bound for the seconds that the history covers. The history begins after
@@ -24,10 +29,17 @@ class HistoryAge:
         samples.
         """
         samples = self._samples
-        if samples and applied < samples[-1][0]:  # the replica has started again without data
-            samples.clear()
-        while samples and samples[0][0] < begins_after:
+        if samples and applied < samples[-1].applied_index:
+            samples.clear()  # the replica has started again without data
+        while samples and samples[0].applied_index < begins_after:
             samples.popleft()
-        if not samples or now_us - samples[-1][1] > (now_us - samples[0][1]) // SAMPLES:
-            samples.append((applied, now_us))
-        return (now_us - samples[0][1]) // 1_000_000
+
+        if not samples:
+            samples.append(_Sample(applied, now_us))
+            return 0
+
+        oldest_age_us = now_us - samples[0].taken_us
+        newest_age_us = now_us - samples[-1].taken_us
+        if newest_age_us > oldest_age_us // SAMPLES:
+            samples.append(_Sample(applied, now_us))
+        return oldest_age_us // 1_000_000

@@ -32,9 +32,10 @@ def followers_of(
     followers = status.followers
     lag_bytes = max((follower.lag_bytes for follower in followers), default=0)
     with_blocks = tuple(at for at, one in enumerate(followers) if one.name in block_names)
+    lossy = tuple(at for at, one in enumerate(followers) if one.name in lossy_names)
     return Followers(
         losses=tuple(follower.loss for follower in followers),
-        lossy=tuple(at for at, follower in enumerate(followers) if follower.name in lossy_names),
+        lossy=lossy,
         behind=behind,
         lag_bytes=lag_bytes if lag_bytes > LAG_BYTES_MAXIMUM else None,
         with_blocks=with_blocks if followers else None,

@@ -158,8 +158,9 @@ class GracefulShutdown:
         if status.cluster is None or not membership.is_filled_by(status.identity):
             return not self._may_be_listed(status)
 
-        is_alone = len(membership.identities()) == 1 and self._peers <= set(membership.dismissed)
-        if is_alone:
+        is_only_member = len(membership.identities()) == 1
+        are_peers_removed = self._peers <= set(membership.dismissed)
+        if is_only_member and are_peers_removed:
             return True
 
         # A replica may have asked for permission before it learned that it leaves.

@@ -80,6 +80,7 @@ def intent_by(name: str, ordinal: int, replicas: object, start: object = 0) -> I
         return Intent(leaves=False, why="the StatefulSet has no valid number of replicas")
     if replicas == 0:
         return Intent(leaves=False, why="the StatefulSet is scaled to 0 replicas", waits=False)
+
     ordinals = range(start, start + replicas)
     others = ordinals[:MEMBERS_MAXIMUM]  # further ones are learners
     peers = tuple(f"{name}-{other}" for other in others if other != ordinal)
@@ -134,8 +135,11 @@ class StatefulSetWatch:
             path = object_path(_GROUP, namespace, _PLURAL, self._name)
             found = self._api.read(path)
             self.latest = ApiAnswer(found)
+
             # The first changes may be those of an earlier StatefulSet with the same name.
-            current = dropwhile(lambda each: found and _uid(each.content) != _uid(found), changes)
+            current = changes
+            if found:
+                current = dropwhile(lambda change: _uid(change.content) != _uid(found), changes)
             for kind, content in current:
                 self._take(kind, content)
 
@@ -160,7 +164,8 @@ class StatefulSetWatch:
                 failures = 0
             except KubernetesError:
                 failures += 1
-            self._wait_s(WATCH_RETRY_S[min(failures, len(WATCH_RETRY_S) - 1)])
+            place = min(failures, len(WATCH_RETRY_S) - 1)
+            self._wait_s(WATCH_RETRY_S[place])
 
 
 def ask_intent(
@@ -223,7 +228,11 @@ def _is_deleted(found: Object) -> bool:
 
 def _keeps_pods(found: Object | None) -> bool:
     """Whether a StatefulSet is deleted without its pods (`--cascade=orphan`)."""
-    return found is not None and _ORPHAN in ((found.get("metadata") or {}).get("finalizers") or ())
+    if found is None:
+        return False
+    metadata = found.get("metadata") or {}
+    finalizers = metadata.get("finalizers") or ()
+    return _ORPHAN in finalizers
 
 
 class StopIntent:
@@ -272,6 +281,7 @@ class StopIntent:
 
             self._start(work)
             self._take_answers(now_us)
+
         if self._intent is None and now_us - self._began_us >= ANSWER_TIMEOUT_US:
             why = f"no valid answer from the API server: {self._problem}"
             return Intent(leaves=False, why=why)
@@ -287,7 +297,8 @@ class StopIntent:
                 self._due_us += ASK_INTERVAL_US
             else:
                 self._problem = str(answer)
-                self._due_us = now_us + RETRY_US[min(self._failures, len(RETRY_US) - 1)]
+                place = min(self._failures, len(RETRY_US) - 1)
+                self._due_us = now_us + RETRY_US[place]
                 self._failures += 1
 
 
@@ -296,11 +307,14 @@ def stop_intent(on_stop: OnStop, pod: str) -> StopIntent:
     Kubernetes.
     """
     if on_stop is not OnStop.AUTO:
-        return StopIntent(lambda: LEAVES if on_stop is OnStop.LEAVE else RETURNS, start=at_once)
+        intent = LEAVES if on_stop is OnStop.LEAVE else RETURNS
+        return StopIntent(lambda: intent, start=at_once)
+
     api = KubernetesApi.of_this_pod(timeout_s=TIMEOUT_S)
     place = set_and_ordinal(pod)
     if api is None or place is None:
         return StopIntent(lambda: ask_intent(pod, api))
+
     watch = StatefulSetWatch(api, place[0])
     start_thread(watch.follow_forever)
     return StopIntent(lambda: ask_intent(pod, api, watch))

@@ -19,9 +19,11 @@ def what_it_waits_for(shutdown: GracefulShutdown, status: ServerStatus) -> str |
             f" {', '.join(missing)}. Scale the StatefulSet up until it has them, or remove them"
             " as `raftudp why` shows"
         )
+
     if status.role is Role.LEADER:
         reason = "no other member could take over leadership: each is down, behind or stopping"
         return reason + _way_out(status)
+
     if shutdown.leaves:
         name = status.identity.name
         return (
@@ -29,6 +31,7 @@ def what_it_waits_for(shutdown: GracefulShutdown, status: ServerStatus) -> str |
             f" answer. If it ends as a member, run 'member remove {name}' in the shell when there"
             f" is a leader, and then 'member add {name}' to free its name{_way_out(status)}"
         )
+
     if status.leader is None:
         return "there is no leader, and only a leader can permit the stop"
     return "without this replica, no majority of the members has all data" + _way_out(status)
@@ -39,12 +42,15 @@ def _way_out(status: ServerStatus) -> str:
     there are none.
     """
     # A follower hears only its leader, so it can't tell which of several other followers is down.
-    present = {status.identity.name, *([status.leader.name] if status.leader else [])}
+    present = {status.identity.name}
+    if status.leader:
+        present.add(status.leader.name)
     present |= {
         one.name
         for one in status.followers
         if one.last_heard_us is not None and one.last_heard_us <= UNHEARD_US
     }
+
     names = Names(one.name for one in status.membership.members if one.name not in present)
     if not names:
         return ""

@@ -66,7 +66,8 @@ class ApplicationDatagrams:
                 marked = make(Header, (kind, sender, receiver, cluster, process + key_id, key_id))
                 requests.append((marked, message, address))
             else:
-                reasons += [DatagramRefusal.UNAUTHENTICATED] * datagram_count(message)[1]
+                _, count = datagram_count(message)
+                reasons += [DatagramRefusal.UNAUTHENTICATED] * count
         return requests, reasons
 
     def encrypt(
@@ -78,7 +79,9 @@ class ApplicationDatagrams:
         by_key: dict[bytes, list[tuple[tuple[SocketAddress, bytes], Answer]]] = {}
         for (address, process), answer in answers:
             receiver = (address, process[:IDENTIFIER_BYTES])
-            by_key.setdefault(process[IDENTIFIER_BYTES:], []).append((receiver, answer))
+            key_id = process[IDENTIFIER_BYTES:]
+            by_key.setdefault(key_id, []).append((receiver, answer))
+
         datagrams: list[Datagram] = []
         for key_id, some in by_key.items():
             if key_id in self.key_ids:

@@ -63,7 +63,8 @@ class DuplicateProcessWatch:
         processes = self._processes.get(sender)
         if processes is None:
             if len(self._processes) >= SENDING_PROCESSES_MAXIMUM:
-                del self._processes[next(iter(self._processes))]
+                oldest = next(iter(self._processes))
+                del self._processes[oldest]
             self._processes[sender] = _Processes(process, now_us)
         elif not processes.knows(process):
             processes.note_restart(process, now_us)
