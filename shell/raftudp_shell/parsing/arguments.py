@@ -187,9 +187,9 @@ class ShellCommand(NamedTuple):
     @property
     def description(self) -> str:
         """The command's line of help, with its other names."""
-        return (
-            f"{self.help}; also: {', '.join(self.other_names)}" if self.other_names else self.help
-        )
+        if not self.other_names:
+            return self.help
+        return f"{self.help}; also: {', '.join(self.other_names)}"
 
     @property
     def is_help(self) -> bool:
@@ -208,7 +208,11 @@ class ShellCommand(NamedTuple):
         shown = list(self.words)
         for argument in self.arguments:
             other = replacing.get(argument.name)
-            shown.append(f"{argument.usage}|{other.usage}" if other else argument.usage)
+            if other:
+                shown.append(f"{argument.usage}|{other.usage}")
+            else:
+                shown.append(argument.usage)
+
         shown += [
             f"[{option.usage}]"
             for option in self.options
@@ -420,6 +424,7 @@ def _split_options(node: Node, texts: Sequence[str]) -> LinePosition:
         if text == OPTIONS_END:
             values += texts[number + 1 :]
             break
+
         name, equals, value = text.partition("=")
         found = _option(command, name)
         if found is None:
@@ -430,8 +435,10 @@ def _split_options(node: Node, texts: Sequence[str]) -> LinePosition:
         elif found.value is None and equals:
             message = f"{found.name} has no value: write it without '='"
             raise WrongUsage(message, command.full_words, tuple(values))
+        elif equals:
+            give(found, value)
         else:
-            give(found, value if equals else found.name)
+            give(found, found.name)
     return LinePosition(node, tuple(values), options, pending)
 
 
@@ -447,6 +454,7 @@ def _refuse_unknown_option(command: ShellCommand, text: str, values: Sequence[st
     kind = None if argument is None else argument.kind
     if kind in (ArgumentKind.VALUE, ArgumentKind.PART) or command.is_added or text[:2] != "--":
         return
+
     names = ", ".join(option.name for option in (*command.options, *COMMON_OPTIONS))
     message = f"'{text}' is not an option of '{' '.join(command.words)}', which has {names}"
     if argument is not None and kind is ArgumentKind.KEY:
@@ -471,16 +479,19 @@ def _child(root: Node, node: Node, typed: str, *, has_more_words: bool) -> Node:
     if typed in node.children:
         return node.children[typed]
 
-    found = candidates(node.children, node.synonyms.get(typed.lower(), typed.lower()))
-    if typed.lower() in node.unlisted and typed.lower() not in found:
-        return node.unlisted[typed.lower()]
+    lowered = typed.lower()
+    found = candidates(node.children, node.synonyms.get(lowered, lowered))
+    if lowered in node.unlisted and lowered not in found:
+        return node.unlisted[lowered]
 
     children = [node.children[word] for word in found]
     # An added command takes no abbreviation away from the others.
     children = [child for child in children if not child.is_added] or children
     preferred = [
         child for child in children if child.command is None or not child.command.has_low_priority
-    ] or [child for child in children if child.command and child.command.alias_of]  # `d` is `del`
+    ]
+    if not preferred:  # `d` is `del`
+        preferred = [child for child in children if child.command and child.command.alias_of]
     chosen = preferred if len(preferred) == 1 else _fitting(children, has_more_words=has_more_words)
 
     if len(chosen) != 1:
@@ -515,19 +526,27 @@ def first_word(root: Node, line: str) -> tuple[str | None, str]:
     except WrongUsage:
         node = root
 
-    arguments = ""
-    if node is not root:
-        at = [word.text for word in words].index(texts[0])
-        rest = (
-            line[words[at + 1].start : words[-1].start] + words[-1].raw if words[at + 1 :] else ""
-        )
-        # An option such as --json may stand before the command.
-        arguments = " ".join(filter(None, [*(word.raw for word in words[:at]), rest]))
+    arguments = "" if node is root else _arguments_around(texts[0], line, words)
 
     is_for_help = arguments in ("?", HELP.name) if node.is_added else _asks_for_help(root, words)
     if is_for_help:
         return HELP_WORD, " ".join(node.path)
-    return (node.path[0] if node.path else None), arguments
+
+    name = node.path[0] if node.path else None
+    return name, arguments
+
+
+def _arguments_around(typed_name: str, line: str, words: Sequence[Word]) -> str:
+    """Return the text of `line`, which has these `words`, without the command's name."""
+    at = [word.text for word in words].index(typed_name)
+    before = [word.raw for word in words[:at]]  # an option such as --json may stand there
+    after = words[at + 1 :]
+
+    rest = ""
+    if after:
+        first, last = after[0], after[-1]
+        rest = line[first.start : last.start] + last.raw
+    return " ".join(filter(None, [*before, rest]))
 
 
 def _asks_for_help(root: Node, words: tuple[Word, ...]) -> bool:
@@ -545,6 +564,7 @@ def parse(root: Node, line: str | Words) -> CommandCall | HelpWanted | None:
     words = split(line) if isinstance(line, str) else line
     common, texts = _without_common_options([word.text for word in words.words])
     as_json = JSON.name in common
+
     try:
         parsed = _parsed(root, words, common, texts)
     except WrongUsage as error:
@@ -554,7 +574,10 @@ def parse(root: Node, line: str | Words) -> CommandCall | HelpWanted | None:
         raise WrongUsage(
             str(error), error.words, error.values, as_json=as_json, surplus=error.surplus
         ) from None
-    return parsed and parsed._replace(as_json=as_json)
+
+    if parsed is None:
+        return None
+    return parsed._replace(as_json=as_json)
 
 
 def _parsed(
@@ -572,8 +595,9 @@ def _parsed(
         raise WrongUsage(problem, *_understood(root, texts))
 
     if HELP.name in common:
-        before = [word.text for word in words]
-        topic = locate(root, before[: before.index(HELP.name)]).node.path
+        all_texts = [word.text for word in words]
+        before_help = all_texts[: all_texts.index(HELP.name)]
+        topic = locate(root, before_help).node.path
         return _call(root, [HELP_WORD, *topic])
 
     if not texts:
@@ -589,8 +613,11 @@ def _without_common_options(texts: Sequence[str]) -> tuple[set[str], list[str]]:
     """Split `texts` into the names of the `COMMON_OPTIONS` among them, and the other words."""
     end = texts.index(OPTIONS_END) if OPTIONS_END in texts else len(texts)
     names = {option.name for option in COMMON_OPTIONS}
-    rest = [text for text in texts[:end] if text not in names]
-    return names & set(texts[:end]), [*rest, *texts[end:]]
+    before_end, from_end = texts[:end], texts[end:]
+
+    given = names.intersection(before_end)
+    others = [text for text in before_end if text not in names]
+    return given, [*others, *from_end]
 
 
 def _call(root: Node, texts: Sequence[str], *, has_options: bool = False) -> CommandCall:
@@ -628,7 +655,8 @@ def _with_escapes_read(call: CommandCall) -> CommandCall:
 
     def replaced(text: str, kind: ArgumentKind) -> str:
         if kind is ArgumentKind.PART:
-            return " ".join(quoted(unescaped(word.text)) for word in split(text).words)
+            part_texts = [unescaped(word.text) for word in split(text).words]
+            return " ".join(map(quoted, part_texts))
         data = (ArgumentKind.KEY, ArgumentKind.VALUE, ArgumentKind.LOCK, ArgumentKind.QUEUE)
         return unescaped(text) if kind in data else text
 
@@ -648,7 +676,8 @@ def _understood(root: Node, texts: Sequence[str]) -> tuple[tuple[str, ...], tupl
     except WrongUsage as error:
         return error.words, error.values
     node = position.node
-    return node.path if node.command is None else node.command.full_words, position.values
+    words = node.path if node.command is None else node.command.full_words
+    return words, position.values
 
 
 def _wrong_arguments(
@@ -662,21 +691,25 @@ def _wrong_arguments(
     taken = len(position.taken_arguments)
     if missing is not None and not missing.optional and len(position.values) < taken:
         for option in command.options:
-            if (name := option.argument_name) and option.keyword in position.options:
+            name = option.argument_name
+            if name and option.keyword in position.options:
                 return f"{name} is missing. Usage: {' '.join(command.words)} {option.name} {name}"
-        looks_like_option = (
-            f". If its text looks like an option, {_WRITE_OPTIONS_END}"
-            if has_options and missing.kind in (ArgumentKind.KEY, ArgumentKind.VALUE)
-            else ""
-        )
-        return f"{missing.name} is missing. Usage: {command.usage}{looks_like_option}"
+
+        message = f"{missing.name} is missing. Usage: {command.usage}"
+        if has_options and missing.kind in (ArgumentKind.KEY, ArgumentKind.VALUE):
+            message += f". If its text looks like an option, {_WRITE_OPTIONS_END}"
+        return message
 
     if len(position.values) <= taken or (command.arguments and command.arguments[-1].repeated):
         return None
-    if not takes_value(command) and (short := list(filter(_is_short_option, position.values))):
-        return f"'{short[0]}' is not an option here. Usage: {command.usage}"
-    quoting = ". Put a value with spaces in quotes" if takes_value(command) else ""
-    return f"unexpected argument '{position.values[taken]}'. Usage: {command.usage}{quoting}"
+
+    unexpected = f"unexpected argument '{position.values[taken]}'. Usage: {command.usage}"
+    if takes_value(command):
+        return f"{unexpected}. Put a value with spaces in quotes"
+    for value in position.values:
+        if _is_short_option(value):
+            return f"'{value}' is not an option here. Usage: {command.usage}"
+    return unexpected
 
 
 def _is_short_option(text: str) -> bool:
@@ -697,13 +730,15 @@ def _help_wanted(root: Node, words: Sequence[Word]) -> HelpWanted | None:
     for number, word in enumerate(words):
         if not word.raw.endswith("?"):
             continue
-        position = locate(root, [before.text for before in words[:number]], has_more_words=True)
+
+        before = [earlier.text for earlier in words[:number]]
+        position = locate(root, before, has_more_words=True)
         if word.raw == "?":
             return HelpWanted(position, "")
+
         argument = position.argument
-        if position.node.children or (
-            argument is not None and argument.kind is ArgumentKind.SERVER
-        ):
+        expects_server = argument is not None and argument.kind is ArgumentKind.SERVER
+        if position.node.children or expects_server:
             return HelpWanted(position, word.text.removesuffix("?"))
     return None
 
@@ -721,7 +756,9 @@ def typed_number(option: str, text: str | None) -> int | None:
     """
     if text is None:
         return None
-    if text.isascii() and text.isdecimal() and len(text) < 19 and int(text):
+
+    is_number = text.isascii() and text.isdecimal()
+    if is_number and len(text) < 19 and int(text):
         return int(text)
     raise WrongUsage(f"{option} needs an integer of at least 1, not '{text}'")
 
@@ -741,6 +778,7 @@ def _no_such_word(root: Node, node: Node, text: str, found: Sequence[str]) -> st
         return f"'{text}' {node.elsewhere[text.lower()]}"
     if other := about_other_tool([*node.path, text], root.children):
         return other
+
     meant = _meant(root, node, text.lower())
     if meant:
         return f"'{text}' is unknown{after}. Did you mean {listed(meant, 'or')}?"

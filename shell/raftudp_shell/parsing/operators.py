@@ -63,5 +63,8 @@ def _advice(command: ShellCommand, operator: str, line: str, program: str) -> st
 
 
 def _operator_in(word: Word) -> re.Match[str] | None:
+    if at_start := _OPERATOR.match(word.raw):
+        return at_start
+
     is_quoted = word.raw != word.text
-    return _OPERATOR.match(word.raw) or (None if is_quoted else _IN_A_WORD.search(word.raw))
+    return None if is_quoted else _IN_A_WORD.search(word.raw)

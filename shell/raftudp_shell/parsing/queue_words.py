@@ -29,7 +29,8 @@ class QueueRequest(NamedTuple):
 
     def line(self, *words: bytes) -> str:
         """Return the command line `queue PREFIX WORDS` for this queue, ready to copy."""
-        return f"queue {typed_keys(*filter(None, [self.prefix]), *words)}".rstrip()
+        arguments = (self.prefix, *words) if self.prefix else words
+        return f"queue {typed_keys(*arguments)}".rstrip()
 
 
 def request_in(words: Sequence[str]) -> QueueRequest:
@@ -38,20 +39,29 @@ def request_in(words: Sequence[str]) -> QueueRequest:
     """
     rest = list(words)
     action = _taken_action(rest)
-    if len(words) == 3 and words[0].lower() in _RETRY_WORDS and words[1] == ALL:
-        rest.reverse()
-    if not rest or (action in _RETRY_WORDS and rest == [ALL]):
-        return QueueRequest(None, action in _RETRY_WORDS)
-    prefix = bytes_of(rest[0]).removesuffix(b"/") + b"/"
-    return QueueRequest(prefix, action in _RETRY_WORDS, tuple(rest[1:]))
+    retries = action in _RETRY_WORDS
+
+    match words:
+        case [first, second, _] if first.lower() in _RETRY_WORDS and second == ALL:
+            rest.reverse()  # the prefix comes last
+        case _:
+            pass
+
+    if not rest or (retries and rest == [ALL]):
+        return QueueRequest(prefix=None, retries=retries)
+
+    typed_prefix, *jobs = rest
+    prefix = bytes_of(typed_prefix).removesuffix(b"/") + b"/"
+    return QueueRequest(prefix, retries, tuple(jobs))
 
 
 def _taken_action(words: list[str]) -> str | None:
     """Remove the word that names the action, and return it."""
     # The second place comes first, so `queue retry retry ID` works in a script for any prefix.
-    for names, places in ((_RETRY_WORDS, (1, 0, len(words) - 1)), (_SHOW_WORDS, (1, 0))):
+    last = len(words) - 1
+    for names, places in ((_RETRY_WORDS, (1, 0, last)), (_SHOW_WORDS, (1, 0))):
         for place in places:
-            if 0 <= place < len(words) and words[place].lower() in names:
+            if 0 <= place <= last and words[place].lower() in names:
                 return words.pop(place).lower()
     return None
 
@@ -87,6 +97,7 @@ def complete(words: Sequence[str], typed: str, keys: Callable[[str], Iterable[st
         failed = f"{text_of(request.prefix)}failed/"
         choices = [] if request.jobs else [ALL]
         choices += [key.removeprefix(failed) for key in keys(failed + typed)]
+
     return [choice for choice in choices if choice.startswith(typed)]
 
 

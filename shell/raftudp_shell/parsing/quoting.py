@@ -44,19 +44,33 @@ def advice_for_spaces(root: Node, error: WrongUsage, line: str | None) -> str | 
     command = locate(root, error.words).node.commands()[0]
     kinds = [argument.kind for argument in command.arguments]
     if line is not None and kinds.count(ArgumentKind.VALUE) == 1:
-        words = split(line).words
-        value = error.values[-error.surplus - 1 :]
-        texts = tuple(word.text for word in words)
-        for first in reversed(range(len(words) - error.surplus)):
-            if texts[first : first + len(value)] == value:
-                last = words[first + error.surplus]
-                start = words[first].start
-                end = last.start + len(last.raw)
-                text = line[start:end]
-                text = text[1:-1] if text[0] == text[-1] and text[0] in QUOTES else text
-                return _shown(f"{line[:start]}{quoted(text)}{line[end:]}")
+        value_texts = error.values[-error.surplus - 1 :]
+        corrected = _with_value_quoted(line, value_texts, error.surplus)
+        if corrected is not None:
+            return _shown(corrected)
 
     return """, and JSON in single quotes: '{"a": 1}'"""
+
+
+def _with_value_quoted(line: str, value_texts: tuple[str, ...], surplus: int) -> str | None:
+    """Put the words `value_texts` of a line in one pair of quotes. The value has `surplus` words
+    after its first. Returns None if the line does not have these words in a row.
+    """
+    words = split(line).words
+    texts = tuple(word.text for word in words)
+    for first in reversed(range(len(words) - surplus)):
+        if texts[first : first + len(value_texts)] != value_texts:
+            continue
+
+        last_word = words[first + surplus]
+        start = words[first].start
+        end = last_word.start + len(last_word.raw)
+
+        value = line[start:end]
+        if value.startswith(QUOTES) and value.endswith(value[0]):
+            value = value[1:-1]
+        return f"{line[:start]}{quoted(value)}{line[end:]}"
+    return None
 
 
 def _with_quotes_kept(line: str, *, has_parts: bool) -> tuple[str, list[str]]:
@@ -80,7 +94,8 @@ def _with_quotes_kept(line: str, *, has_parts: bool) -> tuple[str, list[str]]:
 
         if found:
             results += found
-            line = f"{line[: word.start]}{in_quotes(text)}{line[word.start + len(word.raw) :]}"
+            end = word.start + len(word.raw)
+            line = f"{line[: word.start]}{in_quotes(text)}{line[end:]}"
     return line, results
 
 
@@ -96,7 +111,9 @@ def _with_one_value(part: str) -> str:
     words = split(part).words
     if len(words) <= 3:
         return part
-    return f"{part[: words[2].start]}{quoted(part[words[2].start :])}"
+
+    value_start = words[2].start
+    return part[:value_start] + quoted(part[value_start:])
 
 
 def _is_json(text: str) -> bool:

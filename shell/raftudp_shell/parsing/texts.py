@@ -50,8 +50,12 @@ def _unescaped_character(match: re.Match[bytes]) -> bytes:
     byte, short, long, other = match.groups()
     if byte is not None:
         return bytes([int(byte, 16)])
+
+    code_point = short or long
     try:
-        return _CHARACTERS[other] if short is long else chr(int(short or long, 16)).encode()
+        if code_point is None:
+            return _CHARACTERS[other]
+        return chr(int(code_point, 16)).encode()
     except KeyError, ValueError, OverflowError:
         wrong = text_of(match[0])
         raise ValueError(f"'{wrong}' is not an escape sequence: {_ESCAPES_HELP}") from None
@@ -72,8 +76,9 @@ def typed_keys(*keys: bytes) -> str:
     texts = list(map(text_of, keys))
     if all(visible(text) == text for text in texts):
         return " ".join(map(quoted, texts))
-    escaped = (quoted(visible(text.replace("\\", "\\\\"))) for text in texts)
-    return " ".join([*escaped, "--escapes"])
+
+    escaped = [visible(text.replace("\\", "\\\\")) for text in texts]
+    return " ".join([*map(quoted, escaped), "--escapes"])
 
 
 def visible(text: str) -> str:

@@ -53,7 +53,8 @@ def words_of(texts: Iterable[str]) -> Words:
     """Build `Words` from strings that are already split, such as the arguments of a program. Each
     string becomes one word.
     """
-    return Words(tuple(Word(text, quoted(text), 0) for text in texts), None)
+    words = tuple(Word(text, raw=quoted(text), start=0) for text in texts)
+    return Words(words, problem=None)
 
 
 def split(line: str) -> Words:
@@ -68,10 +69,13 @@ def split(line: str) -> Words:
             problem = f"the quote {line[end]} is not closed"
             if "\n" in line[end:]:
                 problem += "; the lines after it were not run"
-            return Words((*words, _unfinished(line[start:], line[end], start)), problem)
-        words.append(Word(_meaning(line[start:end]), line[start:end], start))
+            last = _unfinished(line[start:], line[end], start)
+            return Words((*words, last), problem)
+
+        raw = line[start:end]
+        words.append(Word(_meaning(raw), raw, start))
         start = _end_of(_SPACE, line, end)
-    return Words(tuple(words), None)
+    return Words(tuple(words), problem=None)
 
 
 def open_quote(line: str, quote: str | None = None) -> str | None:
@@ -86,6 +90,7 @@ def open_quote(line: str, quote: str | None = None) -> str | None:
         end = _end_of(_QUOTED_WORD, line, rest.end())
         if line[end : end + 1] in QUOTES:
             return line[end]
+
     while (start := _end_of(_SPACE, line, end)) < len(line):
         end = _end_of_word(line, start)
         if line[end : end + 1] in QUOTES:
@@ -118,7 +123,8 @@ def in_double_quotes(text: str) -> str:
 def _end_of_word(line: str, start: int) -> int:
     """The end of the word at `start`. An unclosed quote is not part of it."""
     is_quoted = line[start : start + 1] in QUOTES
-    return _end_of(_QUOTED_WORD if is_quoted else _PLAIN_WORD, line, start)
+    pattern = _QUOTED_WORD if is_quoted else _PLAIN_WORD
+    return _end_of(pattern, line, start)
 
 
 def _end_of(pattern: str, line: str, start: int) -> int:
@@ -145,7 +151,11 @@ def _unquoted(match: re.Match[str]) -> str:
     single, double, escaped = match.groups()
     if double is not None:
         return re.sub(_ESCAPED, r"\1", double)
-    return next((text for text in (single, escaped) if text is not None), match[0])
+    if single is not None:
+        return single
+    if escaped is not None:
+        return escaped
+    return match[0]
 
 
 def _unfinished(raw: str, quote: str, start: int) -> Word:

@@ -61,5 +61,7 @@ def _waiting_line(terminal: IO[str]) -> str:
 def has_input(terminal: IO[str], timeout_s: float) -> bool:
     """Whether input arrives within `timeout_s`. False if the file is no real terminal."""
     with suppress(AttributeError, OSError, ValueError):
-        return terminal.isatty() and bool(select.select([terminal.fileno()], [], [], timeout_s)[0])
+        if terminal.isatty():
+            readable, _, _ = select.select([terminal.fileno()], [], [], timeout_s)
+            return bool(readable)
     return False

@@ -34,6 +34,7 @@ def table_texts(head: ItemRow, rows: Iterable[ItemRow], layout: TableLayout) -> 
         for column in range(3):
             longest = max(map(_width, (row[column] for row in page)))
             widths[column] = max(widths[column], longest)
+
         lines = _lines(page, _fitting(widths, layout.width), layout)
         if first:
             lines = chain([layout.head(next(lines))], lines)
@@ -57,13 +58,16 @@ def _shared(room: int, one: int, other: int) -> tuple[int, int]:
     half = room // 2
     if one <= half:
         return one, room - one
-    return (room - other, other) if other <= half else (half, room - half)
+    if other <= half:
+        return room - other, other
+    return half, room - half
 
 
 def _lines(rows: Iterable[ItemRow], widths: _Widths, layout: TableLayout) -> Iterator[str]:
     first, second, numbers = widths
     for one, other, number in rows:
-        if one.isascii() and other.isascii() and len(one) <= first and len(other) <= second:
+        is_ascii = one.isascii() and other.isascii()
+        if is_ascii and len(one) <= first and len(other) <= second:
             yield f"{one:{first}}  {other:{second}}  {number:>{numbers}}"
         elif layout.is_terminal:
             yield from _folded_lines((one, other, number), widths)

@@ -1,7 +1,7 @@
 """Builds the lines of `status --live` from the servers' answers."""
 
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from raftudp.client.results import ServerReport
@@ -91,6 +91,7 @@ class LiveView:
         self._evidence = Evidence(reports, diagnoses=diagnoses)
         self._now_s = now_s
         self._rates.clear()
+
         for report in reports:
             name = report.name or report.server
             if report.server in diagnoses:
@@ -98,9 +99,11 @@ class LiveView:
             if report.server in histories:
                 self._learn(name, histories[report.server].events)
             self._compare(name, report.answer)
-        latest = sorted(self._events.items(), key=lambda event: event[1])[-EVENTS_KEPT:]
-        self._events = dict(latest)
-        self._follows = dict(sorted(self._follows.items(), key=_term_led)[-EVENTS_KEPT:])
+
+        events = sorted(self._events.items(), key=lambda event: event[1])
+        self._events = dict(events[-EVENTS_KEPT:])
+        follows = sorted(self._follows.items(), key=_term_led)
+        self._follows = dict(follows[-EVENTS_KEPT:])
 
     def _measure(self, name: str, measured: Measurements) -> None:
         """Compute the operations per second since the last answer."""
@@ -116,16 +119,19 @@ class LiveView:
     def _learn(self, name: str, events: Iterable[PastEvent]) -> None:
         """Record the events that a server reports. Several servers may report the same event."""
         for event in events:
-            text = _EVENTS.get(event.action)
-            if text is not None:
-                facts = {"term": event.term, "other": event.other, "detail": event.detail}
-                text = text.format(server=name, **facts)
-                ago_s = event.ago_us / 1e6
-                if event.action == Action.FOLLOW:
-                    follows = self._follows.setdefault((event.other, event.term), {})
-                    follows.setdefault(text, self._now_s - ago_s)
-                else:
-                    self._note(text, ago_s)
+            template = _EVENTS.get(event.action)
+            if template is None:
+                continue
+
+            text = template.format(
+                server=name, term=event.term, other=event.other, detail=event.detail
+            )
+            ago_s = event.ago_us / 1e6
+            if event.action == Action.FOLLOW:
+                follows = self._follows.setdefault((event.other, event.term), {})
+                follows.setdefault(text, self._now_s - ago_s)
+            else:
+                self._note(text, ago_s)
 
     def _note(self, text: str, ago_s: float = 0.0) -> None:
         """Record an event that happened `ago_s` seconds ago. A repeated event keeps its latest
@@ -155,6 +161,7 @@ class LiveView:
         before = self._states.get(name)
         state = None if answer is None else answer.state
         self._states[name] = state
+
         if state == before and not is_new:
             return
         if state is None:
@@ -170,6 +177,7 @@ class LiveView:
         if found := reported_restore(self._evidence) or differing_machines(self._evidence):
             shown.append(Line(f"{visible(found.problem)} 'status' shows what to do.", RED))
         shown += [Line(""), *self._table(is_narrow=columns < NARROW_COLUMNS)]
+
         shown += [Line(""), Line("LATEST EVENTS", BOLD)]
         for text, time_s in self._latest():
             clock = time.strftime("%H:%M:%S", time.localtime(time_s))
@@ -184,9 +192,11 @@ class LiveView:
         else:
             text = f"{visible(leader.name)} is the leader of term {leader.term}."
             style = GREEN
+
         clock = time.strftime("%H:%M:%S", time.localtime(self._now_s))
         right = f"{clock}  q: quit"
-        return Line(f"{text:<{max(0, columns - len(right) - 1)}} {right}", style)
+        left_width = max(0, columns - len(right) - 1)
+        return Line(f"{text:<{left_width}} {right}", style)
 
     def _table(self, *, is_narrow: bool) -> list[Line]:
         """A row for each server."""
@@ -207,28 +217,28 @@ class LiveView:
 
             follower = None if answer.role == LEADER else followers.get(name)
             rtt_us = None if follower is None else follower.rtt_us
-            rows.append(
-                (
-                    visible(name),
-                    answer.role,
-                    str(answer.term),
-                    str(answer.commit_index),
-                    "-" if follower is None else str(follower.lag_entries),
-                    "-" if rtt_us is None else f"{rtt_us / 1000:.1f}",
-                    f"{self._rates[name]:.0f}" if name in self._rates else "-",
-                    visible(answer.state),
-                )
-            )
+            lag = "-" if follower is None else str(follower.lag_entries)
+            rtt = "-" if rtt_us is None else f"{rtt_us / 1000:.1f}"
+            rate = f"{self._rates[name]:.0f}" if name in self._rates else "-"
+
+            numbers = (str(answer.term), str(answer.commit_index), lag, rtt, rate)
+            rows.append((visible(name), answer.role, *numbers, visible(answer.state)))
             styles.append(None)
 
         if is_narrow:
-            rows = [(row[0], row[1], row[3], row[4], row[7]) for row in rows]
-        widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-        sides = "<<" + ">" * (len(widths) - 3) + "<"  # numbers are on the right of their column
-        return [
-            Line("  ".join(map(_cell, row, sides, widths, strict=True)).rstrip(), style)
-            for row, style in zip(rows, styles, strict=True)
-        ]
+            rows = [
+                (name, role, commit, lag, state) for name, role, _, commit, lag, _, _, state in rows
+            ]
+        return [Line(text, style) for text, style in zip(_aligned(rows), styles, strict=True)]
+
+
+def _aligned(rows: Sequence[Sequence[str]]) -> Iterator[str]:
+    """Yield the text of each row, with its cells aligned in columns."""
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    sides = "<<" + ">" * (len(widths) - 3) + "<"  # numbers are on the right of their column
+    for row in rows:
+        cells = map(_cell, row, sides, widths, strict=True)
+        yield "  ".join(cells).rstrip()
 
 
 def _cell(text: str, side: str, width: int) -> str:

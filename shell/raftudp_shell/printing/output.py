@@ -204,6 +204,7 @@ class Output:
         if self._as_json:
             for fields in result.objects:
                 self._print_json(fields)
+
         if result.error is not None:
             self.error(result.error, place=place)
         elif not self._as_json and result.text is not None:
@@ -231,7 +232,8 @@ class Output:
         if isinstance(part, bytes) and not self.is_terminal:
             self._out.write_bytes(part)
         elif isinstance(part, bytes):
-            self._out.write(visible_lines(text_of(part).removesuffix("\n")) + "\n")
+            text = text_of(part).removesuffix("\n")
+            self._out.write(f"{visible_lines(text)}\n")
         elif isinstance(part, Unwrapped):
             self._out.write(f"{visible(part)}\n")
         elif isinstance(part, str) and not self.is_terminal:
@@ -247,12 +249,16 @@ class Output:
 
         The progress message stays until the first output, which may take long to produce.
         """
+        width = self.width() if self.is_terminal else PIPE_WIDTH
         layout = TableLayout(
-            self.width() if self.is_terminal else PIPE_WIDTH,
+            width,
             is_terminal=self.is_terminal,
             head=lambda text: self._out.styled(text, "bold"),
         )
-        texts = iter(result.json_texts if self._as_json else result.texts(layout))
+        if self._as_json:
+            texts = iter(result.json_texts)
+        else:
+            texts = iter(result.texts(layout))
         if result.is_raw and self.is_terminal:
             texts = map(visible_lines, texts)
 
@@ -260,7 +266,8 @@ class Output:
         first: list[str] = []
         while release_terminal and (text := next(texts, None)) is not None:
             first.append(text)
-            if sum(text.count("\n") for text in first) >= self._out.console.height:
+            line_count = sum(piece.count("\n") for piece in first)
+            if line_count >= self._out.console.height:
                 self.end_progress()
                 with release_terminal():
                     problem = _show_in_pager(chain(first, texts))
@@ -316,6 +323,7 @@ class Output:
 
         self.end_progress()
         stream = self._out if self.is_terminal else self._errors
+
         answer = ""
         try:
             early_answer = read_answer(answers)

@@ -41,12 +41,13 @@ class Screen:
     def show(self, lines: Sequence[Line]) -> None:
         """Replace the contents. Nothing is cleared before, so that the screen does not flicker."""
         hidden = COLOURS if os.environ.get("NO_COLOR") else ()
-        drawn = [
-            f"\x1b[{line.style}m{line.text}\x1b[m"
-            if line.style and line.style not in hidden
-            else line.text
-            for line in lines
-        ]
+        drawn = []
+        for text, style in lines:
+            if style and style not in hidden:
+                drawn.append(f"\x1b[{style}m{text}\x1b[m")
+            else:
+                drawn.append(text)
+
         content = f"{_END_OF_LINE}\n".join(drawn)
         sys.stdout.write(f"{_HOME}{content}{_END_OF_LINE}{_END_OF_SCREEN}")
         sys.stdout.flush()
@@ -55,9 +56,12 @@ class Screen:
         """Wait up to `timeout_s` for keystrokes, and return them. Returns an empty string after the
         timeout, and None at the end of input.
         """
-        if not select.select([sys.stdin], [], [], timeout_s)[0]:
+        readable, _, _ = select.select([sys.stdin], [], [], timeout_s)
+        if not readable:
             return ""
-        return os.read(sys.stdin.fileno(), _KEY_BYTES).decode(errors="replace") or None
+
+        typed = os.read(sys.stdin.fileno(), _KEY_BYTES)
+        return typed.decode(errors="replace") or None
 
 
 @contextmanager
@@ -69,9 +73,12 @@ def whole_screen() -> Iterator[Screen]:
     before = foreground_settings(descriptor)
     try:
         tty.setcbreak(descriptor)
+
         settings = termios.tcgetattr(descriptor)
-        settings[6][termios.VSUSP] = os.fpathconf(descriptor, "PC_VDISABLE").to_bytes()
-        termios.tcsetattr(descriptor, termios.TCSADRAIN, settings)  # Ctrl-Z would not restore it
+        disabled = os.fpathconf(descriptor, "PC_VDISABLE").to_bytes()
+        settings[tty.CC][termios.VSUSP] = disabled  # Ctrl-Z would not restore the terminal
+        termios.tcsetattr(descriptor, termios.TCSADRAIN, settings)
+
         sys.stdout.write(_BEGIN)
         yield Screen()
     finally:

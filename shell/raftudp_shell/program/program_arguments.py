@@ -36,19 +36,24 @@ def separate(
     """Separate the program's options from the command. The options in `behind` belong to the
     program even if they follow the command's first word.
     """
-    found = ProgramArguments([], [])
+    options: list[tuple[str, str | None]] = []
+    words: list[str] = []
     remaining = iter(arguments)
     for text in remaining:
         name, equals, value = text.partition("=")
         if text == OPTIONS_END:
-            found.words.extend([text, *remaining] if found.words else remaining)
-        elif not text.startswith("-") or (found.words and name not in behind):
-            found.words.append(text)
+            if words:  # it ends the command's own options too
+                words.append(text)
+            words.extend(remaining)
+        elif not text.startswith("-") or (words and name not in behind):
+            words.append(text)
         elif name in _WITH_VALUE:
-            found.options.append((name, value if equals else next(remaining, None)))
+            given_value = value if equals else next(remaining, None)
+            options.append((name, given_value))
         else:
-            found.options.append((text, None))
-    return found
+            options.append((text, None))
+
+    return ProgramArguments(options, words)
 
 
 def call_in(words: Sequence[str]) -> CommandCall | None:

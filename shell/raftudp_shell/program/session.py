@@ -56,17 +56,20 @@ def run_connected(
     """Run the shell with a client from `connect`, and then close the client."""
     servers, key_file, marker = connection
     with ending_by_signals(), client:
+        named = dict(parse_named_servers(servers)) if "=" in servers else {}
+        places = places_of(marker, key_file)._replace(
+            namespace=namespace_of(marker),
+            servers_option=servers,
+            is_found_up=is_found_up(connection),
+        )
+
         return run_shell(
             client,
-            named=dict(parse_named_servers(servers)) if "=" in servers else {},
+            named=named,
             commands=commands,
             as_json=as_json,
             encoding=encoding,
-            places=places_of(marker, key_file)._replace(
-                namespace=namespace_of(marker),
-                servers_option=servers,
-                is_found_up=is_found_up(connection),
-            ),
+            places=places,
             timeout_s=timeout_s,
             program=program,
             stop_on_error=stop_on_error,
@@ -109,7 +112,8 @@ def run_shell(
 
     output = Output(as_json=as_json, has_given_commands=bool(commands))
     servers = Servers(client, named, processes, controls)
-    context = context_of(client, output, servers, with_start=processes is not None)._replace(
+    context = context_of(client, output, servers, with_start=processes is not None)
+    context = context._replace(
         processes=processes,
         controls=controls,
         places=places,

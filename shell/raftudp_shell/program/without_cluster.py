@@ -46,7 +46,8 @@ def _explain(words: Sequence[str], *, names_options: bool) -> ExitStatus | None:
             return None
         from raftudp_shell.running.commands.help import about
 
-        output.show(about(locate(with_docstrings(root), call.values).node, output.width()))
+        topic = locate(with_docstrings(root), call.values).node
+        output.show(about(topic, output.width()))
     except WrongUsage as error:
         advice = advice_for_spaces(root, error, None) or ""
         output.error(f"{error}{advice}{unusual_characters(' '.join(words))}")

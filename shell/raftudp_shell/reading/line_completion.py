@@ -30,10 +30,8 @@ def complete(
     necessary.
     """
     before, word = last_word(line)
-    return word.start, [
-        as_typed(text, word.raw)
-        for text in next_words(root, before, word.text, names, keys, leases=leases)
-    ]
+    choices = next_words(root, before, word.text, names, keys, leases=leases)
+    return word.start, [as_typed(text, word.raw) for text in choices]
 
 
 def last_word(line: str) -> tuple[list[str], Word]:
@@ -41,8 +39,13 @@ def last_word(line: str) -> tuple[list[str], Word]:
     line ends with a space.
     """
     words = split(line).words
-    word = words[-1] if words and line.endswith(words[-1].raw) else Word("", "", len(line))
-    return [other.text for other in words if other.start < word.start], word
+    if words and line.endswith(words[-1].raw):
+        word = words[-1]
+    else:
+        word = Word(text="", raw="", start=len(line))
+
+    finished = [other.text for other in words if other.start < word.start]
+    return finished, word
 
 
 def next_words(

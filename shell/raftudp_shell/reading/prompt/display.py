@@ -74,7 +74,8 @@ class PromptDisplay:
         self._menu: CompletionState | None = None
 
     def clear(self) -> None:
-        self._terminal.write("\n" if self._terminal.is_dumb else _CLEAR)
+        sequence = "\n" if self._terminal.is_dumb else _CLEAR
+        self._terminal.write(sequence)
         self._forget()
 
     def finish(self, prompt: str, text: str, *, is_entered: bool = False) -> None:
@@ -82,7 +83,8 @@ class PromptDisplay:
         view = PromptView(prompt, Document(text))
         try:
             if self._terminal.has_echo:
-                self._terminal.write(self._change_to(prompt, self._visible_part(view)[0]))
+                line, _ = self._visible_part(view)
+                self._terminal.write(self._change_to(prompt, line))
             else:
                 self.draw(view)
             if self._terminal.has_echo or not is_entered:
@@ -114,15 +116,20 @@ class PromptDisplay:
             if column == 0:
                 out += " \b"  # a terminal wraps only at the next character
 
-            menu = self._menu_rows(view, min(_MENU_ROWS, terminal.size.lines - row - 2))
+            menu_height = min(_MENU_ROWS, terminal.size.lines - row - 2)
+            menu = self._menu_rows(view, menu_height)
             hint = _cut(view.hint or "", terminal.size.columns - column - 1)
-            out += self._styled(hint, self._help_style) + "".join(f"\n{text}" for text in menu)
+            out += self._styled(hint, self._help_style)
+            out += "".join(f"\n{text}" for text in menu)
+
             place = row, column + get_cwidth(hint)
             if menu:
                 out = f"{out}\r"
                 place = (row + len(menu), 0)
                 if is_new_menu:  # scripts expect the prompt after a list, as readline prints it
-                    out += _move(place, (0, 0)) + line + ("" if column else " \b")
+                    out += _move(place, end=(0, 0)) + line
+                    if column == 0:
+                        out += " \b"
                     place = end
 
             out += _move(place, self._position(before)) + self._selection(view, before, after)
@@ -139,6 +146,7 @@ class PromptDisplay:
         start, end = document.selection_range()
         if start == end:
             return ""
+
         length = len(_printed(document.text[start:end]))
         if start == document.cursor_position:
             head = before
@@ -146,6 +154,7 @@ class PromptDisplay:
         else:
             head = before[:-length]
             selected = before[-length:]
+
         move = _move(self._position(before), self._position(head))
         return f"{_SAVE_CURSOR}{move}{self._styled(selected, _REVERSE)}{_RESTORE_CURSOR}"
 
@@ -157,7 +166,8 @@ class PromptDisplay:
         """
         text = view.document.text
         cursor = view.document.cursor_position
-        if cursor == len(text) and (cursor <= _ECHO_MAXIMUM or not self._fits(self._shown)):
+        is_at_end = cursor == len(text)
+        if is_at_end and (cursor <= _ECHO_MAXIMUM or not self._fits(self._shown)):
             line = view.prompt + _printed(text)
             if line.startswith(self._shown) or self._terminal.is_dumb:
                 return line, ""
@@ -166,8 +176,11 @@ class PromptDisplay:
         while True:
             start = max(0, cursor - radius)
             end = cursor + radius
-            before = view.prompt + ("..." if start else "") + _printed(text[start:cursor])
-            after = _printed(text[cursor:end]) + ("..." if end < len(text) else "")
+            start_mark = "..." if start else ""
+            end_mark = "..." if end < len(text) else ""
+
+            before = view.prompt + start_mark + _printed(text[start:cursor])
+            after = _printed(text[cursor:end]) + end_mark
             if not radius or self._fits(before + after):
                 return before, after
             radius = radius * 3 // 4
@@ -186,7 +199,8 @@ class PromptDisplay:
         if not self._fits(shown):
             return f"\n{line}"  # the cursor can't go back to its beginning
 
-        earlier_lines = "".join(shown.rpartition(_NEXT_LINE)[:2]) or prompt
+        head, last_break, _ = shown.rpartition(_NEXT_LINE)
+        earlier_lines = head + last_break if last_break else prompt
         kept = next(
             text
             for text in (earlier_lines, prompt, "")
@@ -194,13 +208,15 @@ class PromptDisplay:
         )
 
         if self._terminal.is_dumb:
+            cursor_width = get_cwidth(shown[len(kept) : self._cursor])
             width = get_cwidth(shown[len(kept) :])
-            erase = "\b" * get_cwidth(shown[len(kept) : self._cursor]) + " " * width + "\b" * width
+            erase = "\b" * cursor_width  # back to the end of what is kept
+            erase += " " * width + "\b" * width
         else:
             if self._terminal.size.columns != self._columns:
                 kept = ""  # the resize may have moved the prompt off the screen
             # Count from the margin, because terminals differ in the width of emoji.
-            row = self._position(shown[: self._cursor])[0]
+            row, _ = self._position(shown[: self._cursor])
             erase = "\r" + _move((row, 0), self._position(kept)) + _ERASE_BELOW
             self._columns = self._terminal.size.columns
         return erase + line[len(kept) :]
@@ -210,8 +226,13 @@ class PromptDisplay:
         reach all of it.
         """
         columns, rows = self._terminal.size
-        rows = 1 if self._terminal.is_dumb else rows
-        return len(line) < columns * rows and self._position(line)[0] < rows
+        if self._terminal.is_dumb:
+            rows = 1
+        if len(line) >= columns * rows:
+            return False
+
+        last_row, _ = self._position(line)
+        return last_row < rows
 
     def _position(self, text: str) -> tuple[int, int]:
         """Return the cursor's row and column after the terminal has printed and wrapped `text`."""
@@ -224,6 +245,7 @@ class PromptDisplay:
                 row += 1
                 column = 0
             column += width
+
         return (row + 1, 0) if column >= columns else (row, column)
 
     def _menu_rows(self, view: PromptView, height: int | None) -> Sequence[str]:
@@ -236,7 +258,8 @@ class PromptDisplay:
         height = height or len(choices)
         columns = self._terminal.size.columns - 1
         pages = range(0, len(choices), height)
-        first = pages[view.page % len(pages) if selected is None else selected // height]
+        page = view.page % len(pages) if selected is None else selected // height
+        first = pages[page]
 
         names = [_cut(f"  {visible(choice.display_text)}", columns) for choice in choices]
         width = min(columns, max(map(get_cwidth, names)) + 2)
@@ -264,16 +287,25 @@ def _cut(text: str, columns: int) -> str:
     """Shorten a text to a width, at a space if it has one."""
     if get_cwidth(text) <= columns:
         return text
+
     text = text[: max(0, columns)]
     while text and get_cwidth(text) > columns - len("..."):
         text = text[:-1]
-    words = text[: text.rfind(" [" if " [" in text else " ") + 1]
-    return text and f"{words if words.strip() else text}..."
+    if not text:
+        return ""
+
+    separator = " [" if " [" in text else " "
+    whole_words = text[: text.rfind(separator) + 1]
+    kept = whole_words if whole_words.strip() else text
+    return f"{kept}..."
 
 
 def _move(start: tuple[int, int], end: tuple[int, int]) -> str:
     """The sequences that move the cursor from one row and column to another."""
-    down = end[0] - start[0]
-    right = end[1] - start[1]
+    start_row, start_column = start
+    end_row, end_column = end
+    down = end_row - start_row
+    right = end_column - start_column
+
     steps = ((-down, "A"), (down, "B"), (right, "C"), (-right, "D"))
     return "".join(f"\x1b[{count}{direction}" for count, direction in steps if count > 0)

@@ -23,7 +23,8 @@ def editing_mode() -> EditingMode:
             case _:
                 pass
 
-    lines = _lines(os.environ.get("INPUTRC") or "~/.inputrc") or _lines("/etc/inputrc")
+    inputrc = os.environ.get("INPUTRC") or "~/.inputrc"
+    lines = _lines(inputrc) or _lines("/etc/inputrc")
     conditions: list[bool] = []
     for line in _with_included(lines):
         match line.lower().split():
@@ -62,6 +63,7 @@ def _with_included(lines: list[str], depth: int = 0) -> Iterator[str]:
 
 def _lines(name: str) -> list[str]:
     try:
-        return decode(Path(name).expanduser().read_bytes(), "replace").splitlines()
+        content = Path(name).expanduser().read_bytes()
+        return decode(content, "replace").splitlines()
     except OSError, RuntimeError, TextError:  # RuntimeError: there is no home directory
         return []

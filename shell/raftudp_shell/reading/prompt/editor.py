@@ -82,8 +82,9 @@ class LineEditor:
             history=history or DummyHistory(), multiline=False, accept_handler=self._accept
         )
         self._search = HistorySearch(self._buffer)
+        window = Window(BufferControl(self._buffer))
         self._application: Application[None] = Application(
-            Layout(Window(BufferControl(self._buffer))),
+            Layout(window),
             key_bindings=self._bindings(),
             editing_mode=editing_mode(),
             input=DummyInput(),
@@ -117,6 +118,7 @@ class LineEditor:
                     # must be a signal, or it would wait too.
                     self._terminal.set_mode(has_signals=False)
                     self._draw()
+
                 if (key := self._keyboard.next_key()) is not None:
                     if key.key == Keys.ControlC and not self._application.quoted_insert:
                         break
@@ -159,6 +161,7 @@ class LineEditor:
         if is_escape and self._buffer.complete_state:
             self._buffer.cancel_completion()
             return
+
         if not isinstance(key.key, Keys) and not self._application.key_processor.key_buffer:
             self._drop_mark()
         self._application.key_processor.feed(key)
@@ -263,6 +266,7 @@ class LineEditor:
         while self._suggestions and count < len(others) and not command.are_complete:
             command.add(others[count])
             count += 1
+
         self._buffer.insert_text("\n".join([first, *others[:count]]))
         if count < len(others):
             self._keyboard.put_back("\n".join(others[count:]))
@@ -311,9 +315,10 @@ class LineEditor:
 
         line = buffer.document.text_before_cursor
         rest = self._keyboard.rest_of_line()
-        if self._is_quote_open(line) and (
+        is_in_quoted_value = self._is_quote_open(line) and (
             suggestions.is_in_value(line) or not self._is_quote_open(f"{line}\t{rest}")
-        ):
+        )
+        if is_in_quoted_value:
             buffer.insert_text("\t")
         elif choices := self._look_up(suggestions, line):
             self._offer(choices, line)
@@ -327,9 +332,11 @@ class LineEditor:
         half-completed key.
         """
         found: list[Completion] = []
-        thread = threading.Thread(
-            target=lambda: found.extend(suggestions.completions(line)), daemon=True
-        )
+
+        def look_up() -> None:
+            found.extend(suggestions.completions(line))
+
+        thread = threading.Thread(target=look_up, daemon=True)
         thread.start()
         thread.join(_LOOKUP_DELAY_S)
 
@@ -352,6 +359,7 @@ class LineEditor:
         common = texts[0]
         while not all(text.startswith(common) for text in texts):
             common = common[:-1]
+
         if len(choices) == 1 or len(common) > len(typed):
             self._buffer.delete_before_cursor(len(typed))
             self._buffer.insert_text(common)

@@ -64,13 +64,20 @@ class SharedHistory(History):
 
     def add(self, command: str) -> None:
         """Add a command, unless it is empty, begins with a space or repeats the previous one."""
-        if command[:1].strip() and self.get_strings()[-1:] != [command]:
+        if not command or command[0].isspace():
+            return
+
+        is_repeated = self.get_strings()[-1:] == [command]
+        if not is_repeated:
             super().append_string(command)
 
     def store_string(self, string: str) -> None:
         """Append a command to the file."""
+        if len(string) > ENTRY_CHARACTERS_MAXIMUM:
+            return
+
         try:
-            if len(string) <= ENTRY_CHARACTERS_MAXIMUM and (path := _history_file()):
+            if path := _history_file():
                 with _locked(path) as file:
                     _append(file, string)
         except OSError as error:
@@ -124,7 +131,9 @@ def _lock(file: BinaryIO, kind: int) -> None:
 def _append(file: BinaryIO, entry: str) -> None:
     if file.read(len(_LIBEDIT_HEADER)) == _LIBEDIT_HEADER:
         _rewrite(file)
-    file.seek(max(0, file.seek(0, os.SEEK_END) - 1))
+
+    size_bytes = file.seek(0, os.SEEK_END)
+    file.seek(max(0, size_bytes - 1))
     missing_line_end = b"" if file.read() in (b"", b"\n") else b"\n"
     file.write(missing_line_end + _encoded(entry))
 
@@ -158,4 +167,6 @@ def _libedit_byte(match: re.Match[bytes]) -> bytes:
     octal, kind, character = match.groups()
     if kind is None:
         return bytes([int(octal, 8)]) if octal else b"\\"
-    return bytes([character[0] ^ {b"^": 0x40, b"M-": 0x80, b"M^": 0xC0}[kind]])
+
+    flipped_bits = {b"^": 0x40, b"M-": 0x80, b"M^": 0xC0}[kind]
+    return bytes([character[0] ^ flipped_bits])

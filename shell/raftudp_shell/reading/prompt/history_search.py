@@ -46,7 +46,8 @@ class HistorySearch:
 
     def repeat(self, event: KeyPressEvent) -> None:
         """Go to the next match of the last search for `n`, and to the previous one for `N`."""
-        self._find_next(self._state if event.data == "n" else ~self._state)
+        state = self._state if event.data == "n" else ~self._state
+        self._find_next(state)
 
     def press(self, key: KeyPress) -> bool:
         """Handle a keystroke during a search. Returns False if the key ended the search and the

@@ -9,7 +9,6 @@ import sys
 import termios
 from collections import deque
 from contextlib import suppress
-from itertools import takewhile
 from typing import Final
 
 from prompt_toolkit.input.ansi_escape_sequences import ANSI_SEQUENCES
@@ -67,7 +66,8 @@ class Keyboard:
         """
         if not self._keys:
             is_escape = self._unfinished and not self._unfinished.startswith(_PASTE_START)
-            if self.is_readable(_ESCAPE_PAUSE_S if is_escape else None):
+            timeout_s = _ESCAPE_PAUSE_S if is_escape else None
+            if self.is_readable(timeout_s):
                 self._parse(self._read())
             else:
                 self._parser.feed_and_flush(self._unfinished)
@@ -78,8 +78,14 @@ class Keyboard:
         """The waiting input up to the next Enter, which is `\\n`. It stays in the queue."""
         if all(key.key != Keys.Enter for key in self._keys):
             self._parse(self._read())
-        texts = [key.data for key in takewhile(lambda key: key.key != Keys.Enter, self._keys)]
-        return "".join(texts) + ("\n" if len(texts) < len(self._keys) else "")
+
+        texts = []
+        for key in self._keys:
+            if key.key == Keys.Enter:
+                texts.append("\n")
+                break
+            texts.append(key.data)
+        return "".join(texts)
 
     def take_ctrl_c(self) -> bool:
         """Consume a Ctrl-C if it is the only waiting input, and return whether it was. Directly
@@ -102,8 +108,9 @@ class Keyboard:
 
     def waiting_line(self) -> str:
         """The first line of the waiting input, typed or pasted. It stays in the queue."""
-        while "\n" not in (text := self.rest_of_line()) and self.is_readable(0):
-            pass
+        text = self.rest_of_line()
+        while "\n" not in text and self.is_readable(0):
+            text = self.rest_of_line()
         return text.partition("\n")[0]
 
     def take_waiting(self) -> list[KeyPress]:
@@ -125,7 +132,8 @@ class Keyboard:
 
     def is_readable(self, timeout_s: float | None) -> bool:
         """Wait up to `timeout_s` (forever if None), and return whether new input is available."""
-        return bool(select.select([self._descriptor], [], [], timeout_s)[0])
+        readable, _, _ = select.select([self._descriptor], [], [], timeout_s)
+        return bool(readable)
 
     def _read(self) -> str:
         """Read the input that has arrived. For a short command, reading stops at the end of the
@@ -133,10 +141,12 @@ class Keyboard:
         `exit`.
         """
         data = bytearray()
-        while self.is_readable(PASTE_PAUSE_S if len(data) >= _PASTE_LENGTH else 0):
+        timeout_s = 0.0
+        while self.is_readable(timeout_s):
             is_short = self._command_bytes < _PASTE_LENGTH
+            size_bytes = 1 if is_short else _BLOCK_BYTES
             try:
-                part = os.read(self._descriptor, 1 if is_short else _BLOCK_BYTES)
+                part = os.read(self._descriptor, size_bytes)
             except OSError:
                 part = b""
             if not part:
@@ -146,6 +156,8 @@ class Keyboard:
             self._command_bytes += len(part)
             if is_short and part in b"\r\n":
                 break
+            if len(data) >= _PASTE_LENGTH:
+                timeout_s = PASTE_PAUSE_S
         return self._decoder.decode(data)
 
     def _parse(self, text: str) -> None:

@@ -58,26 +58,26 @@ class Suggestions:
 
         words, problem = split(line)
         texts = [word.text for word in words]
-        if problem or not words or (position := self._locate(texts)) is None:
+        if problem or not words:
+            return None
+
+        position = self._locate(texts)
+        if position is None:
             return None
 
         node = position.node
         is_in_word = line.endswith(words[-1].raw)
-        if is_in_word and len(texts) == len(node.path) and texts[-1].lower() != node.path[-1]:
+        is_in_name = is_in_word and len(texts) == len(node.path)
+        if is_in_name and texts[-1].lower() != node.path[-1]:
             return None  # the meaning of an abbreviation changes with each letter
 
         if node.children:
             following = "|".join(node.children)
-            parts = [f"[{following}]" if node.command else following]
+            parts = [f"[{following}]"] if node.command else [following]
         elif self._loses_keys and node.commands()[0].ends_shell:
             parts = ["(deletes all keys, because they are only in memory)"]
         else:
-            parts = [position.pending.value or ""] if position.pending else []
-            if not (position.pending and position.pending.replaces):
-                parts += [one.usage for one in position.taken_arguments[len(position.values) :]]
-            if OPTIONS_END not in texts:
-                options = position.further_options
-                parts += [f"[{one.usage}]" for one in options if parts or not one.replaces]
+            parts = _remaining_usage(position, has_options=OPTIONS_END not in texts)
 
         if not parts:
             return None
@@ -90,7 +90,8 @@ class Suggestions:
         position = self._locate(before)
         kind = position.argument.kind if position and position.argument else None
         if kind is ArgumentKind.PART:
-            return len(last_word(word.text)[0]) >= 2
+            finished, _ = last_word(word.text)
+            return len(finished) >= 2
         return kind is ArgumentKind.VALUE
 
     def completions(self, line: str) -> list[Completion]:
@@ -138,6 +139,24 @@ class Suggestions:
             return locate(self._root, texts, has_more_words=True)
         except WrongUsage:
             return None
+
+
+def _remaining_usage(position: LinePosition, *, has_options: bool) -> list[str]:
+    """Return the usage of each argument that can still follow and, with `has_options`, of each
+    such option.
+    """
+    parts = []
+    pending = position.pending
+    if pending:
+        parts.append(pending.value or "")
+    if not (pending and pending.replaces):
+        arguments = position.taken_arguments[len(position.values) :]
+        parts += [argument.usage for argument in arguments]
+
+    if has_options:
+        options = position.further_options
+        parts += [f"[{option.usage}]" for option in options if parts or not option.replaces]
+    return parts
 
 
 def _help(node: Node) -> str:

@@ -48,7 +48,8 @@ class PromptTerminal:
     def size(self) -> os.terminal_size:
         """The present size. With `kubectl exec`, the terminal reports 0 at first."""
         with suppress(OSError):
-            if all(size := os.get_terminal_size(self.descriptor)):
+            size = os.get_terminal_size(self.descriptor)
+            if size.columns and size.lines:
                 return size
         return _DEFAULT_SIZE
 
@@ -66,7 +67,8 @@ class PromptTerminal:
         try:
             while data:
                 select.select([], [sys.stdout], [])  # another program may have set O_NONBLOCK
-                data = data[os.write(sys.stdout.fileno(), data) :]
+                written_bytes = os.write(sys.stdout.fileno(), data)
+                data = data[written_bytes:]
         except OSError:
             raise Ended from None
 
@@ -108,6 +110,7 @@ class PromptTerminal:
         if not has_signals:
             settings[tty.LFLAG] &= ~termios.ISIG
             settings[tty.IFLAG] &= ~termios.IXON
+
         with suppress(termios.error):  # the next read notices that the terminal is closed
             termios.tcsetattr(self.descriptor, termios.TCSANOW, settings)
 
