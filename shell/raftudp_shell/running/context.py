@@ -111,10 +111,13 @@ class CommandContext(NamedTuple):
         places = self.places
         if places.known_in_pod is not None:
             return kubectl_command(places.namespace, "exec", "-i", places.pod, "--", "raftudp")
-        words = ["raftudp" if places.programs is None else f"{places.programs}/raftudp"]
+
+        program = "raftudp" if places.programs is None else f"{places.programs}/raftudp"
+        words = [program]
         if places.servers_option:
             words += ["--servers", places.servers_option]
-            words += [] if places.key_file is None else ["--key-file", places.key_file]
+            if places.key_file is not None:
+                words += ["--key-file", places.key_file]
         return shlex.join(words)
 
     def to_copy(self, line: str) -> str:
@@ -124,7 +127,9 @@ class CommandContext(NamedTuple):
         """
         if not self.program:
             return line
-        return shlex.join([*self.program, *(word.text for word in split(line).words)])
+
+        texts = [word.text for word in split(line).words]
+        return shlex.join([*self.program, *texts])
 
     def confirm(self, warning: str, command: str | None, *, is_given: bool) -> None:
         """Show `warning`, and raise an error unless the user confirms.
@@ -185,10 +190,12 @@ def require_confirmation(
         raise WrongUsage(
             f"{warning}\nNothing was changed: no confirmation can be typed here. To confirm it{how}"
         )
+
     say(warning)
     answer = ask(_CONFIRMATION).strip().lower()
     if answer in _SHORT_FORMS:
         answer = ask(_WHOLE_WORD).strip().lower()
+
     if answer in _REFUSALS:
         raise NotDone("nothing was changed")
     if not _WHOLE_WORD.accepts(answer):

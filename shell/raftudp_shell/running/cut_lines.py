@@ -44,4 +44,7 @@ def _marked(
     for line in lines:
         text = line.text if isinstance(line, Undecodable) else line
         data = text.encode(encoding, "replace")  # one byte for each that was not decoded
-        yield CutLine(text) if has_cut_line(data, terminal) else line
+        if has_cut_line(data, terminal):
+            yield CutLine(text)
+        else:
+            yield line

@@ -73,8 +73,13 @@ def urgent_advice(
     lost quorum. `is_brief` shortens the advice for a lost quorum, for use in error messages, by
     omitting the explanation that `recover` itself prints.
     """
-    deadline = time.monotonic() + (LOSS_TIMEOUT_S if emptied else 0)
-    while not Voters(evidence := evidence_of(context)).have_majority():
+    timeout_s = LOSS_TIMEOUT_S if emptied else 0
+    deadline = time.monotonic() + timeout_s
+    while True:
+        evidence = evidence_of(context)
+        if Voters(evidence).have_majority():
+            break
+
         found = diagnose_cluster(evidence)
         is_clear = found.is_urgent and evidence.answers.keys() >= set(emptied)
         if is_clear or time.monotonic() >= deadline:
@@ -82,6 +87,7 @@ def urgent_advice(
                 return f"{found.problem} Next, run:\n{found.command}"
             return str(found) if found.is_urgent else None
         time.sleep(PAUSE_S)
+
     if evidence.leader is None and evidence.processes and evidence.processes.cut_off:
         found = diagnose_cluster(evidence)
         return str(found) if found.is_urgent else None
@@ -106,9 +112,14 @@ def _is_marker_of(path: Path, reports: Sequence[ServerReport]) -> bool:
         content = FileMarker(path).read()
     except RaftudpError, OSError:
         return False
+
     answers = {report.server: report.answer for report in reports if report.answer is not None}
     if content is None or not answers:
         return False
-    if clusters := {each.cluster.cluster_id for each in answers.values() if each.cluster}:
+
+    clusters = {answer.cluster.cluster_id for answer in answers.values() if answer.cluster}
+    if clusters:
         return clusters == {content.cluster.cluster_id}
-    return {(answer.name, address) for address, answer in answers.items()} <= set(content.servers)
+
+    servers = {(answer.name, address) for address, answer in answers.items()}
+    return servers <= set(content.servers)

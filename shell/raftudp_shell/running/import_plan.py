@@ -193,6 +193,7 @@ class _Comparison:
             self._plan.added.add(one.key)
         else:
             self._plan.changed.add(one.key)
+
         if one.key in expiring:
             self._plan.expiring.add(one.key)
         if one.present_value and not one.value:

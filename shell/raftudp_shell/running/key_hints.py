@@ -30,6 +30,7 @@ def prefix_hint(context: CommandContext, absent: bytes, purpose: str, command: s
         return None
     if not items or is_protected(items[0].key, prefix):
         return None
+
     star = "* is no wildcard here. " if absent.endswith(b"*") else ""
     which = f"all keys that begin with {visible(text_of(prefix))}" if prefix else "all keys"
     to_run = context.to_copy(f"{command} {typed_keys(prefix)}")

@@ -243,6 +243,7 @@ class Runner:
             places = places_after_restart(self.context.client, self.context.places)
         except NotDone as error:
             return self._failed(call, str(error), ExitStatus.FAILED)
+
         if places != self.context.places:
             self.context = self.context._replace(places=places)
             self._epoch = None
@@ -301,9 +302,8 @@ class Runner:
 
         try:
             parsed = parse(self.context.command_tree, line)
-            if isinstance(parsed, CommandCall) and (warning := self._check_quotes(parsed, line)):
-                place = self.line.place
-                self.output.note(f"{place}: {warning}" if place else warning)
+            if isinstance(parsed, CommandCall):
+                self._warn_of_quotes(parsed, line)
         except WrongUsage as error:
             message = self._usage_message(error, line)
             return FailedCommand(
@@ -327,6 +327,15 @@ class Runner:
 
         cause = unusual_characters(text) or advice
         return str(error) if cause is None else f"{error}{cause}"
+
+    def _warn_of_quotes(self, call: CommandCall, line: str | Words) -> None:
+        warning = self._check_quotes(call, line)
+        if not warning:
+            return
+
+        if self.line.place:
+            warning = f"{self.line.place}: {warning}"
+        self.output.note(warning)
 
     def _check_quotes(self, call: CommandCall, line: str | Words) -> str | None:
         if isinstance(line, str):
@@ -429,13 +438,13 @@ class Runner:
         self, call: CommandCall, message: str, status: ExitStatus, request_id: str | None = None
     ) -> FailedCommand:
         """The result of a failed command, with the fields for JSON."""
-        full_name = self.context.servers.full_name
-        kinds = (argument.kind for argument in call.command.arguments)
-        values = tuple(
-            full_name(value) if kind is ArgumentKind.SERVER else value
-            for value, kind in zip(call.values, kinds, strict=False)
-        )
-        return FailedCommand(message, status, call.command.full_words, values, request_id)
+        values = []
+        for value, argument in zip(call.values, call.command.arguments, strict=False):
+            if argument.kind is ArgumentKind.SERVER:
+                values.append(self.context.servers.full_name(value))
+            else:
+                values.append(value)
+        return FailedCommand(message, status, call.command.full_words, tuple(values), request_id)
 
 
 def prints_data(call: CommandCall) -> bool:

@@ -55,6 +55,7 @@ class Lookups:
         after = None
         found: dict[str, None] = {}
         end_s = time.monotonic() + self._timeout_s / 2  # some choices in time are better than none
+
         while True:
             keys = self._client.list_names(prefix, after=after, limit=KEYS_MAXIMUM, stale=True)
             for key in keys:
@@ -62,9 +63,16 @@ class Lookups:
                 segment = prefix + name + slash
                 if is_hidden(key, prefix):
                     segment = SYSTEM_PREFIX
-                elif (text := text_of(segment)).isprintable():
-                    found[text] = None
-                after = max(key, (segment + b"\xff")[:KEY_BYTES_MAXIMUM]) if slash else key
+                else:
+                    text = text_of(segment)
+                    if text.isprintable():
+                        found[text] = None
+
+                after = key
+                if slash:
+                    folder_end = segment + b"\xff"
+                    after = max(key, folder_end[:KEY_BYTES_MAXIMUM])
+
             if len(keys) < KEYS_MAXIMUM and len(found) <= KEYS_MAXIMUM:
                 return list(found)
             if len(found) > KEYS_MAXIMUM or time.monotonic() > end_s:

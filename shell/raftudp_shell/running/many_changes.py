@@ -35,7 +35,8 @@ def summary(head: str, changes: Iterable[ConditionalChange]) -> str:
 
 def summary_of_counts(head: str, *kinds: ChangeCount) -> str:
     """Like `summary`, for changes that were counted already."""
-    return "\n".join((head, *(visible(f"- {kind}") for kind in kinds if kind.keys)))
+    lines = [visible(f"- {kind}") for kind in kinds if kind.keys]
+    return "\n".join([head, *lines])
 
 
 def state_listing(

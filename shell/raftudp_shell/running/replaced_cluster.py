@@ -25,7 +25,8 @@ def places_after_restart(client: Client, places: Places) -> Places:
         return places
 
     servers = places.servers_option
-    if servers is not None and (up := up_at(servers)) is not None:
+    up = None if servers is None else up_at(servers)
+    if up is not None:
         if state_of(client).is_unrelated_up(up):
             raise NotDone(
                 "`raftudp up` now runs another cluster, because its --data-directory has changed."
@@ -66,23 +67,26 @@ def _reports(client: Client, result: CommandResult | FailedCommand) -> Iterable[
     """
     if isinstance(result, CommandResult):
         return result.reports
+    if result.status is ExitStatus.WRONG_USAGE:
+        return ()
+
     try:
-        return () if result.status is ExitStatus.WRONG_USAGE else client.status()
+        return client.status()
     except NotDone:  # the application key does not allow `status`
         return ()
 
 
 def _message(reports: Iterable[ServerReport], ours: bytes) -> str | None:
+    answers = [report.answer for report in reports if report.answer is not None]
     bound = {
-        answer.name: answer.cluster.cluster_id
-        for report in reports
-        if (answer := report.answer) is not None and answer.cluster is not None
+        answer.name: answer.cluster.cluster_id for answer in answers if answer.cluster is not None
     }
     if not bound or ours in bound.values():
         return None
 
     names = ", ".join(bound)
-    others = " and ".join(sorted({each.hex() for each in bound.values()}))
+    other_ids = {cluster_id.hex() for cluster_id in bound.values()}
+    others = " and ".join(sorted(other_ids))
     belong = "belongs" if len(bound) == 1 else "belong"
     return (
         f"the cluster was replaced: {names} now {belong} to the cluster {others}, not to"

@@ -175,7 +175,9 @@ def _expiries(client: Client, batch: list[_Difference], revision: int) -> list[_
     # The present times are those at --until too, for each key that the revert changes.
     later_keys = [one.key for one in batch if one.later is not None and not one.later.lease]
     with_ttl = many_keys.keys_with_ttl(client, later_keys)
-    return [_Expiry(bool(had_expiry.get(one.key)), one.key in with_ttl) for one in batch]
+    return [
+        _Expiry(earlier=bool(had_expiry.get(key)), later=key in with_ttl) for key, _, _ in batch
+    ]
 
 
 def _decide_all(
@@ -209,7 +211,8 @@ def _state_of(
     key, earlier, later = difference
     wanted = None if earlier is None else earlier.value
 
-    if reversal.until is not None and (write := staged.later_write(key)) is not None:
+    write = None if reversal.until is None else staged.later_write(key)
+    if write is not None:
         is_reverted = write.value == wanted  # perhaps by an interrupted run of this command
         return None if is_reverted else KeyState.LATER
 

@@ -43,10 +43,14 @@ def require_answers(reports: tuple[ServerReport, ...]) -> tuple[ServerReport, ..
     if all(report.answer is None for report in reports):
         from raftudp.diagnosis.advice import ERROR_CANT_SEND, ERROR_NO_STATUS
 
-        if (send_errors := send_errors_of(reports)) and len(send_errors) == len(reports):
-            raise NotDone(str(ERROR_CANT_SEND.found(unsent=with_errors(send_errors))))
+        send_errors = send_errors_of(reports)
+        if send_errors and len(send_errors) == len(reports):
+            finding = ERROR_CANT_SEND.found(unsent=with_errors(send_errors))
+            raise NotDone(str(finding))
+
         has_no_key = any(report.cause == Cause.WRONG_KEY for report in reports)
-        raise NotDone(str(ERROR_NO_STATUS.found(no_key=NO_KEY if has_no_key else "")))
+        key_advice = NO_KEY if has_no_key else ""
+        raise NotDone(str(ERROR_NO_STATUS.found(no_key=key_advice)))
     return reports
 
 
@@ -104,9 +108,15 @@ def member_name(typed: str, reports: tuple[ServerReport, ...]) -> str:
     that is itself named `leader` takes precedence, even if it was removed.
     """
     names = {report.name for report in reports}
-    for answer in filter(None, (report.answer for report in reports)):
-        names |= {*answer.membership.dismissed, *(one.name for one in answer.membership.members)}
-    return _name_of_leader(reports) if typed == LEADER and typed not in names else typed
+    for report in reports:
+        if report.answer:
+            membership = report.answer.membership
+            names.update(membership.dismissed)
+            names.update(member.name for member in membership.members)
+
+    if typed == LEADER and typed not in names:
+        return _name_of_leader(reports)
+    return typed
 
 
 class UnknownServer(RaftudpError):
@@ -150,10 +160,10 @@ class Servers:
 
         names = self._given_names | {address: name for name, address in self._addresses.items()}
         members = _members(reports)
-        named = [
-            self._told(report, report.name or names.get(report.server, report.server), members)
-            for report in reports
-        ]
+        named = []
+        for report in reports:
+            name = report.name or names.get(report.server, report.server)
+            named.append(self._told(report, name, members))
 
         # A name from `--servers` can show that a silent address belongs to a listed replica.
         answering = {report.name for report in named if report.answer is not None}
@@ -164,7 +174,9 @@ class Servers:
         for report in named:
             if report.name is not None and report.name != report.server:
                 self._addresses.setdefault(report.name, report.server)
-        return tuple(sorted(named, key=lambda report: numbers_in_order(report.name or "")))
+
+        named.sort(key=lambda report: numbers_in_order(report.name or ""))
+        return tuple(named)
 
     def _told(self, report: ServerReport, name: str, members: Collection[str]) -> ServerReport:
         """Add the server's name to the report, and the reason for its silence if the shell knows
@@ -172,10 +184,12 @@ class Servers:
         """
         if report.answer is None and self._is_stopped(name):
             return failure_report(report.server, name, self._why_stopped(name), _STOPPED)
+
         if report.answer is None and members and name != report.server and name not in members:
             from raftudp.diagnosis.advice import HINT_NO_MEMBER
 
             return failure_report(report.server, name, f"{name} {HINT_NO_MEMBER}", _OUTSIDE)
+
         is_unexplained = report.cause == Cause.NO_ANSWER and not send_errors_of([report])
         if is_unexplained and self._processes is None and is_kubernetes(report.server):
             from raftudp.diagnosis.advice import HINT_SILENT_POD

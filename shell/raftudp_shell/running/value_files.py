@@ -132,6 +132,7 @@ def read_value(
     value = data if is_exact else as_utf8(data)
     if len(value) > VALUE_BYTES_MAXIMUM:
         raise NotDone(f"{name} is larger than a value may be (1.5 MiB); nothing was written")
+
     if not value and not allows_empty:
         source = name
         advice = "Check the command that wrote it"
@@ -170,13 +171,18 @@ def paths_beginning(typed: str) -> list[str]:
     from pathlib import Path
 
     directory, slash, start = typed.rpartition("/")
+    folder = directory + slash
     try:
-        names = sorted(Path(f"{directory}{slash}" or ".").expanduser().iterdir())
+        folder_path = Path(folder or ".").expanduser()
+        paths = sorted(folder_path.iterdir())
     except OSError, RuntimeError, ValueError:
         return []
-    found = [path for path in names if path.name.startswith(start)]
+
+    found = [path for path in paths if path.name.startswith(start)]
     visible = [path for path in found if start or not path.name.startswith(".")]
-    return [
-        f"{directory}{slash}{path.name}{'/' if path.is_dir() else ''}"
-        for path in visible[:FILES_SHOWN_MAXIMUM]
-    ]
+
+    completions = []
+    for path in visible[:FILES_SHOWN_MAXIMUM]:
+        end = "/" if path.is_dir() else ""
+        completions.append(f"{folder}{path.name}{end}")
+    return completions

@@ -25,7 +25,8 @@ def call(
     """Run `call COMMAND|--file FILE [--raw]`, which sends a command to the user's state machine."""
     data = given_value(context, command, file, exact=exact, allow_empty=allow_empty)
     reply = context.client.call(data)
-    return _result("call", reply, f"done: {shown_value(reply)}" if reply else "done", raw=raw)
+    text = f"done: {shown_value(reply)}" if reply else "done"
+    return _result("call", reply, text, raw=raw)
 
 
 def ask(
@@ -50,7 +51,8 @@ def _result(operation: str, reply: bytes, text: str, *, raw: bool) -> CommandRes
         "result": text_or_base64(reply),
         "outcome": CommandOutcome.DONE,
     }
-    return CommandResult(reply if raw else Unwrapped(text), [fields])
+    shown = reply if raw else Unwrapped(text)
+    return CommandResult(shown, [fields])
 
 
 def command_to_check(_call: CommandCall) -> str:

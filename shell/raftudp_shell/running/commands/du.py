@@ -96,10 +96,14 @@ def _group_pattern(prefix: bytes, separators: str | None, length: int | None) ->
     if length is not None:
         if separators is not None:
             raise WrongUsage("give only one of --separators and --length")
-        return re.compile(b"(?s).{%d}" % min(len(prefix) + length, KEY_BYTES_MAXIMUM))
-    if separators is not None and not (separators and separators.isascii()):
+        group_bytes = min(len(prefix) + length, KEY_BYTES_MAXIMUM)
+        return re.compile(b"(?s).{%d}" % group_bytes)
+
+    if separators is None:
+        return group_pattern(prefix, SEPARATORS)
+    if not separators or not separators.isascii():
         raise WrongUsage("--separators needs ASCII characters, for example: --separators ._")
-    return group_pattern(prefix, bytes_of(separators) if separators else SEPARATORS)
+    return group_pattern(prefix, bytes_of(separators))
 
 
 def _paced_items(context: CommandContext, prefix: bytes) -> Iterator[Item]:
@@ -149,8 +153,9 @@ def _table(rows: Iterable[tuple[str, Usage]]) -> Table:
 
 def failed_fields(failed: FailedCommand) -> JsonObject:
     """Return the JSON fields for a failed `du`."""
-    prefix = text_or_base64(bytes_of(failed.argument(0) or ""))
-    return {"prefix": prefix, **dict.fromkeys([*Usage().fields(), "prefixes", "others"])}
+    prefix = bytes_of(failed.argument(0) or "")
+    unknown = dict.fromkeys([*Usage().fields(), "prefixes", "others"])
+    return {"prefix": text_or_base64(prefix), **unknown}
 
 
 DU = CommandCode(run, failed_fields)

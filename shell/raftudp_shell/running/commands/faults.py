@@ -14,7 +14,9 @@ def kill(context: CommandContext, *typed_names: str, yes: bool = False) -> Comma
     """Run `kill NAME... [--yes]`, which ends the servers' processes at once, as in a crash."""
     assert context.processes is not None
     names = _running(context, typed_names)
-    confirm_stop(context, names, () if context.processes.has_disks else names, is_given=yes)
+    in_memory = () if context.processes.has_disks else names
+    confirm_stop(context, names, in_memory, is_given=yes)
+
     _controls(context).run(ControlAction.KILL, names)
     return _done(context, names, f"{names:was|were} killed{after_stop(context, names)}")
 
@@ -62,7 +64,9 @@ def _resolved(context: CommandContext, typed_names: Sequence[str]) -> Names:
 
 def _running(context: CommandContext, typed_names: Sequence[str]) -> Names:
     names = _resolved(context, typed_names)
-    if stopped := Names(name for name in _controls(context).faults().stopped if name in names):
+    faults = _controls(context).faults()
+    stopped = Names(name for name in faults.stopped if name in names)
+    if stopped:
         raise NotDone(f"nothing was changed: {stopped} {stopped:is|are} not running")
     return names
 

@@ -119,11 +119,8 @@ def at(context: CommandContext, wanted: HelpWanted) -> CommandResult:
     if argument is not None and argument.kind is ArgumentKind.SERVER:
         names = context.lookups.names()
         known = [(name, "a server") for name in names if name.startswith(wanted.typed)]
-        if (
-            LEADER.startswith(wanted.typed)
-            and LEADER not in dict(known)
-            and (known or wanted.typed)
-        ):
+        is_leader_missing = LEADER.startswith(wanted.typed) and LEADER not in dict(known)
+        if is_leader_missing and (known or wanted.typed):
             known.append((LEADER, "the current leader"))
         rows += known or [(argument.name, argument.help)]
     elif argument is not None and not wanted.typed:
@@ -155,11 +152,14 @@ def _result(width: int, rows: Sequence[tuple[str, str]], notes: Sequence[str]) -
     command.
     """
     parts: list[TextPart] = []
-    if max(cell_len(usage) for usage, _ in rows) + _GAP + HELP_WIDTH_MINIMUM <= width:
+    usage_width = max(cell_len(usage) for usage, _ in rows)
+    if usage_width + _GAP + HELP_WIDTH_MINIMUM <= width:
         parts.append(labelled(rows))
     else:
         for usage, text in rows:
-            parts += [Text(visible(usage), style="bold"), Padding(Text(text), (0, 0, 0, _GAP))]
+            parts.append(Text(visible(usage), style="bold"))
+            parts.append(Padding(Text(text), (0, 0, 0, _GAP)))
+
     objects = [{"usage": usage, "help": text} for usage, text in rows]
     return CommandResult([*parts, *map(Text, notes)], objects)
 

@@ -48,9 +48,18 @@ def transfer(context: CommandContext, typed_name: str) -> CommandResult:
             raise NotDone(f"{name} can't become the leader: {report.error}")
 
     context.client.transfer(name)
+    leader = _wait_until_leader(context, name)
+    return server_action("leader transfer", name, f"{name} is the leader, in term {leader.term}")
+
+
+def _wait_until_leader(context: CommandContext, name: str) -> CurrentLeader:
     deadline = time.monotonic() + TRANSFER_TIMEOUT_S
     # The request was accepted, so a failure from here on means that the outcome is unknown.
-    while (current := leader_of(context.servers.ask())) is None or current.name != name:
+    while True:
+        leader = leader_of(context.servers.ask())
+        if leader is not None and leader.name == name:
+            return leader
+
         if time.monotonic() > deadline:
             raise OutcomeUnknown(
                 f"the leader accepted the request, but {name} is not the leader after "
@@ -58,7 +67,6 @@ def transfer(context: CommandContext, typed_name: str) -> CommandResult:
                 NO_REQUEST_ID,
             )
         time.sleep(POLL_INTERVAL_S)
-    return server_action("leader transfer", name, f"{name} is the leader, in term {current.term}")
 
 
 def _failed_leader(_failed: FailedCommand) -> JsonObject:

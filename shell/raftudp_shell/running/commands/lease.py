@@ -49,7 +49,8 @@ def run(context: CommandContext) -> CommandResult:
         is_explained = layout.is_terminal and not ids
         return ["there are no leases\n"] if is_explained else joined(f"{one}\n" for one in ids)
 
-    context.show(LongResult(texts, json_lines({"lease": one} for one in ids)))
+    objects = ({"lease": one} for one in ids)
+    context.show(LongResult(texts, json_lines(objects)))
     return CommandResult()
 
 
@@ -59,15 +60,18 @@ def grant(context: CommandContext, duration: str, *, raw: bool = False) -> Comma
         ttl_s = lease_seconds(parse_duration(duration), duration)
     except ValueError as error:
         raise WrongUsage(str(error)) from None
+
     lease = context.client.grant_lease(ttl_s)
-    return _done(context, lease, lease_text(lease.id) if raw else None)
+    text = lease_text(lease.id) if raw else None
+    return _done(context, lease, text)
 
 
 def run_program(context: CommandContext, *command: str, ttl: str | None = None) -> CommandResult:
     """Refuse `lease run` inside the shell. The command is implemented in
     raftudp/cli/lease_run.py.
     """
-    words = shlex.join([*(("--ttl", ttl) if ttl else ()), "--", *command])
+    options = ["--ttl", ttl] if ttl else []
+    words = shlex.join([*options, "--", *command])
     raise WrongUsage(
         "this shell can't run programs. In a terminal or a script, run:\n"
         f"{context.in_terminal()} lease run {words}"
@@ -101,6 +105,7 @@ def keep_alive(context: CommandContext, lease: str) -> CommandResult:
                 _warn_of_ended_parent(kept.id)
             if not is_lost:
                 continue
+
             if boot_us() < validity_of(kept).until_us:  # the lease was revoked
                 kept.check()
             block.close()
@@ -141,6 +146,7 @@ def revoke(context: CommandContext, lease: str, *, yes: bool = False) -> Command
         if context.ask is not None and not yes:
             _confirm(context, context.client.lease_info(lease_id, keys=True))
         revision = context.client.revoke_lease(lease_id)
+
     name = lease_text(lease_id)
     text = f"done: the lease {name} is revoked, and its keys are deleted  (revision {revision})"
     fields = {
@@ -155,19 +161,24 @@ def revoke(context: CommandContext, lease: str, *, yes: bool = False) -> Command
 def _confirm(context: CommandContext, lease: LeaseInfo) -> None:
     from raftudp_shell.running.many_changes import summary
 
-    if deletions := [ConditionalChange(key, b"", None) for key in lease.keys]:
-        context.confirm(summary("This will change the cluster:", deletions), None, is_given=False)
+    deletions = [ConditionalChange(key, b"", None) for key in lease.keys]
+    if deletions:
+        preview = summary("This will change the cluster:", deletions)
+        context.confirm(preview, command=None, is_given=False)
 
 
 def show(context: CommandContext, lease: str) -> CommandResult:
     """Run `lease show ID`, which shows a lease's remaining time and its keys."""
     with naming_lease(context, lease):
         info = context.client.lease_info(typed_lease(lease), keys=True)
+
     head = (
         f"lease {lease_text(info.id)}: granted for {time_left_text(info.ttl)}, ends in"
         f" {time_left_text(int(info.left_s))}, has {counted(len(info.keys))}\n"
     )
-    lines = joined(chain([head], (f"{visible(text_of(key))}\n" for key in info.keys)))
+    key_lines = (f"{visible(text_of(key))}\n" for key in info.keys)
+    lines = joined(chain([head], key_lines))
+
     fields = {**lease_fields(info), "keys": list(map(text_or_base64, info.keys))}
     context.show(LongResult(lambda _: lines, json_lines([fields])))
     return CommandResult()

@@ -50,11 +50,8 @@ class _HeldLock(NamedTuple):
 
 def run(context: CommandContext) -> CommandResult:
     """Run `locks`, which lists the locks and their holders."""
-    holders = (
-        (item.key, holder)
-        for item in KeyPages(context.client, LOCK_PREFIX, is_one_moment=False)
-        if (holder := holder_of(item)) is not None
-    )
+    items = KeyPages(context.client, LOCK_PREFIX, is_one_moment=False)
+    holders = ((item.key, holder) for item in items if (holder := holder_of(item)) is not None)
     locks = _with_times(context, holders)
 
     def texts(layout: TableLayout) -> Iterable[str]:
@@ -62,10 +59,14 @@ def run(context: CommandContext) -> CommandResult:
         first = next(rows, None)
         if first is None:
             return ["nobody holds a lock\n"]
-        table = table_texts(("LOCK", "HOLDER", f"TOKEN  {_ENDS_IN}"), chain([first], rows), layout)
-        return chain(table, [_NOTE] if layout.is_terminal else [])
 
-    context.show(LongResult(texts, json_lines(lock.fields for lock in locks)))
+        titles = ("LOCK", "HOLDER", f"TOKEN  {_ENDS_IN}")
+        table = table_texts(titles, chain([first], rows), layout)
+        notes = [_NOTE] if layout.is_terminal else []
+        return chain(table, notes)
+
+    objects = (lock.fields for lock in locks)
+    context.show(LongResult(texts, json_lines(objects)))
     return CommandResult()
 
 

@@ -57,7 +57,8 @@ def run(
     """Run `log [NAME] [--count N]`, which shows the latest log entries of NAME or the leader beside
     those of the other servers.
     """
-    if not (count.isascii() and count.isdecimal() and 0 < int(count) <= LOG_ENTRIES_MAXIMUM):
+    is_number = count.isascii() and count.isdecimal()
+    if not (is_number and 0 < int(count) <= LOG_ENTRIES_MAXIMUM):
         raise WrongUsage(f"--count needs a whole number from 1 to {LOG_ENTRIES_MAXIMUM}")
     wanted = int(count)
 
@@ -78,16 +79,21 @@ def run(
     if reports[0].server not in answers:
         raise NotDone(f"{name} {NOT_TOLD}")
 
-    logs = [(r.name or r.server, answers[r.server]) for r in reports if r.server in answers]
-    errors = [
-        named_error(report) if report.answer is None else f"{report.name}: {NOT_TOLD}"
-        for report in reports
-        if report.server not in answers
-    ]
+    logs = []
+    errors = []
+    for report in reports:
+        if report.server in answers:
+            logs.append((report.name or report.server, answers[report.server]))
+        elif report.answer is None:
+            errors.append(named_error(report))
+        else:
+            errors.append(f"{report.name}: {NOT_TOLD}")
     objects = [_fields(report, answers.get(report.server)) for report in reports]
 
-    rows = _folded(_rows([log for _, log in logs], last_index - wanted + 1))
-    rows = _filled(context, [server for server in servers if server in answers], rows, wanted)
+    first_index = last_index - wanted + 1
+    rows = _folded(_rows([log for _, log in logs], first_index))
+    answering = [server for server in servers if server in answers]
+    rows = _filled(context, answering, rows, wanted)
     return CommandResult(_text(logs, rows, errors), objects)
 
 
@@ -109,8 +115,10 @@ def _filled(
         return rows
 
     for _ in range(EARLIER_PAGES):
-        if len(rows) >= wanted or (end := rows[0].first) == 1:
+        end = rows[0].first
+        if len(rows) >= wanted or end == 1:
             break
+
         answers = context.client.ask_history(
             servers, last_index=end - 1, entries_maximum=LOG_ENTRIES_MAXIMUM, with_summaries=True
         )
@@ -150,14 +158,19 @@ def _rows(known: Sequence[HistoryAnswer], first_index: int) -> Iterator[_Row]:
         same = [entry for entry in entries if entry.term == entries[0].term]
         kind = same[0].kind if same else ""
         summaries = [visible(one.summary) for one in same if isinstance(one, SummarisedEntry)]
+        summary = summaries[0] if summaries else None
 
-        terms = [cell if isinstance(cell, str) else str(cell.term) for cell in cells]
-        if not isinstance(cells[0], str):
-            terms[1:] = [
-                f"{term}{OTHER_ENTRY}" if cell in entries and cell not in same else term
-                for cell, term in zip(cells[1:], terms[1:], strict=True)
-            ]
-        yield _Row(index, index, visible(kind), terms, summaries[0] if summaries else None)
+        terms = []
+        is_first_known = not isinstance(cells[0], str)
+        for cell in cells:
+            if isinstance(cell, str):
+                terms.append(cell)
+            elif is_first_known and cell not in same:
+                terms.append(f"{cell.term}{OTHER_ENTRY}")
+            else:
+                terms.append(str(cell.term))
+
+        yield _Row(index, index, visible(kind), terms, summary)
 
 
 def _text(
@@ -178,8 +191,10 @@ def _text(
     for first, last, kind, terms, summary in rows:
         if first < last:
             table.add_row(f"{first}-{last}", kind, *terms, f"{last - first + 1:,} ticks")
+        elif summary:
+            table.add_row(str(first), kind, *terms, Text(summary))
         else:
-            table.add_row(str(first), kind, *terms, *([Text(summary)] if summary else []))
+            table.add_row(str(first), kind, *terms)
 
     marks = {mark for row in rows for term in row.terms for mark in LOG_MARKS if mark in term}
     owner = visible(names[0])

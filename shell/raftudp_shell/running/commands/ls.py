@@ -46,6 +46,7 @@ def run(
     """
     if (keys, values, count, details).count(True) > 1:
         raise WrongUsage("give only one of --keys, --values, --count and --details")
+
     start = bytes_of(prefix)
     at = typed_revision(revision)
     if count:
@@ -59,8 +60,10 @@ def run(
     outcome = {"outcome": fields.pop("outcome")}
 
     if keys or values:
+        field_name = "key" if keys else "value"
         column = (item.key if keys else item.value for item in items)
         lines = joined(f"{text_of(each)}\n" for each in column)
+        objects = ({field_name: text_or_base64(each)} for each in column)
         objects = ({"key" if keys else "value": text_or_base64(each)} for each in column)
         context.show(LongResult(lambda _: lines, with_items(fields, objects, outcome), is_raw=True))
     elif details:
@@ -70,7 +73,8 @@ def run(
         context.show(LongResult(texts, with_items(fields, detailed, outcome)))
     else:
         texts = partial(item_texts, start, items, revision=items.revision)
-        context.show(LongResult(texts, with_items(fields, map(full_fields, items), outcome)))
+        json_texts = with_items(fields, map(full_fields, items), outcome)
+        context.show(LongResult(texts, json_texts))
 
     is_named = context.is_terminal and not (keys or values)
     note = revision_note(items.revision) if context.shows_routine and not is_named else None

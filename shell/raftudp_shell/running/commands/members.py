@@ -79,7 +79,10 @@ def run(context: CommandContext) -> CommandResult:
     ]
     for server, _, answer, _ in reports:
         if answer is not None and _is_learner(answer, best):
-            shown.append(MemberEntry(answer.name, answer.instance_id, False, server, answer.state))
+            learner = MemberEntry(
+                answer.name, answer.instance_id, voter=False, address=server, state=answer.state
+            )
+            shown.append(learner)
     shown += _learners_of_leader(best, {member.name for member in shown})
 
     shown.sort(key=lambda member: numbers_in_order(member.name))
@@ -106,11 +109,9 @@ def _is_learner(answer: StatusAnswer, best: StatusAnswer) -> bool:
     or a server beyond the limit of voters.
     """
     member = best.membership.member(answer.name)
-    return (
-        answer.cluster == best.cluster
-        if member is None
-        else answer.instance_id != member.instance_id
-    )
+    if member is None:
+        return answer.cluster == best.cluster
+    return answer.instance_id != member.instance_id
 
 
 def _best_informed(reports: tuple[ServerReport, ...]) -> StatusAnswer:
@@ -207,7 +208,8 @@ def _start_advice(context: CommandContext, best: StatusAnswer, name: str, runnin
             return f". {START_BESIDE_UP.found(servers=[name], line=start_command([name]))}"
 
     is_own_process = context.processes is not None and name in known
-    if not is_own_process and is_kubernetes(next(iter(known.values()), "")):
+    any_address = next(iter(known.values()), "")
+    if not is_own_process and is_kubernetes(any_address):
         members = {member.name for member in best.membership.members}
         followers = {follower.name for follower in best.followers}
         return _pod_advice(context.places.namespace, name, running | members | followers)
@@ -220,8 +222,9 @@ def _start_advice(context: CommandContext, best: StatusAnswer, name: str, runnin
     meanings = {UNKNOWN_ADDRESS: "its address", UNKNOWN_MACHINE: "the others' state machine"}
     unknown = [f"{meanings[word]} in place of {word}" for word in meanings if word in command.note]
     where = f", with {' and '.join(unknown)}" if unknown else ""
-    disk = ", and with a --data-directory of its own like the other servers"
-    return f". To start it{where}{disk if has_directory else ''}:\n{command}"
+    if has_directory:
+        where += ", and with a --data-directory of its own like the other servers"
+    return f". To start it{where}:\n{command}"
 
 
 def _pod_advice(namespace: str | None, name: str, servers: set[str]) -> str:
@@ -259,25 +262,22 @@ def _text(members: Sequence[MemberEntry], width: int) -> Table:
     address or instance ID that is wrapped over several lines can't be copied.
     """
     rows: list[tuple[str, ...]] = [("NAME", "INSTANCE", "VOTER", "ADDRESS", "STATE")]
-    rows += [
-        (
-            visible(member.name),
-            _instance_id(member),
-            "yes" if member.voter else "no",
-            visible(member.address or "-"),
-            visible(member.state),
-        )
-        for member in members
-    ]
+    for member in members:
+        voter = "yes" if member.voter else "no"
+        address = visible(member.address or "-")
+        state = visible(member.state)
+        rows.append((visible(member.name), _instance_id(member), voter, address, state))
 
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    gaps_width = 2 * (len(widths) - 1)
     if width < OVERVIEW_WIDTH_MINIMUM:
-        rows = [row[::2] for row in rows]
-    elif sum(widths) + 2 * (len(widths) - 1) > width:
-        rows = [(row[0], *row[2:]) for row in rows]
+        rows = [(name, voter, state) for name, _, voter, _, state in rows]
+    elif sum(widths) + gaps_width > width:
+        rows = [(name, voter, address, state) for name, _, voter, address, state in rows]
 
-    table = new_table(*rows[0])
-    for row in rows[1:]:
+    titles, *member_rows = rows
+    table = new_table(*titles)
+    for row in member_rows:
         table.add_row(*row)
     return table
 

@@ -56,6 +56,7 @@ def run(
     has_all = all or ALL in request.jobs
     if count is not None and (has_all or request.retries or request.prefix is None):
         raise WrongUsage("--count limits the failed jobs that are shown: queue PREFIX --count N")
+
     if request.prefix is None:
         return _list_queues(context)
     if request.retries:
@@ -69,8 +70,12 @@ def _without_folder(request: QueueRequest) -> QueueRequest:
 
     If a retry gives the key of a job as its prefix, that key is added to the jobs to retry.
     """
-    if request.prefix is None or not (found := QUEUE_KEY.match(request.prefix)):
+    if request.prefix is None:
         return request
+    found = QUEUE_KEY.match(request.prefix)
+    if not found:
+        return request
+
     key = request.prefix.removesuffix(b"/")
     is_job = request.retries and len(key) > found.end()
     jobs = (text_of(key), *request.jobs) if is_job else request.jobs
@@ -103,6 +108,7 @@ def _list_queues(context: CommandContext) -> CommandResult:
     for column in table.columns[:-1]:
         column.justify = "right"
         column.no_wrap = True
+
     objects: list[JsonObject] = []
     for prefix in dict.fromkeys(_queue_prefixes(context)):
         try:
@@ -111,7 +117,9 @@ def _list_queues(context: CommandContext) -> CommandResult:
             continue
         table.add_row(*(f"{number:,}" for number in counts), visible(text_of(prefix)))
         objects.append(_count_fields(prefix, counts))
-    return CommandResult(table if objects else "no queue has jobs or workers", objects)
+
+    text = table if objects else "no queue has jobs or workers"
+    return CommandResult(text, objects)
 
 
 def _queue_prefixes(context: CommandContext) -> Iterator[bytes]:
@@ -121,10 +129,14 @@ def _queue_prefixes(context: CommandContext) -> Iterator[bytes]:
     """
     after = None
     while names := context.client.list_names("", after=after, limit=NAMES_AT_A_TIME):
-        yield from (found[1] for name in names if (found := QUEUE_KEY.match(name)))
+        for name in names:
+            if found := QUEUE_KEY.match(name):
+                yield found[1]
+
         after = names[-1]
         if found := QUEUE_KEY.match(after):
-            after = max(after, (found[0] + b"\xff")[:KEY_BYTES_MAXIMUM])
+            folder_end = found[0] + b"\xff"
+            after = max(after, folder_end[:KEY_BYTES_MAXIMUM])
 
 
 def _count_fields(prefix: bytes, counts: JobCounts) -> JsonObject:
@@ -144,12 +156,16 @@ def _show(
 
     def texts(layout: TableLayout) -> Iterator[str]:
         head = layout.head(f"{visible(text_of(prefix))}: {numbers}")
-        return joined(chain([f"{head}\n"], (_failure_text(one, layout) for one in failures)))
+        failure_texts = (_failure_text(failure, layout) for failure in failures)
+        return joined(chain([f"{head}\n"], failure_texts))
 
     objects = with_items(_count_fields(prefix, counts), map(_failure_fields, failures), {})
     context.show(LongResult(texts, objects))
+
     if not failures:
-        return CommandResult(hint=None if any(counts) else _unused_hint(context, prefix))
+        hint = None if any(counts) else _unused_hint(context, prefix)
+        return CommandResult(hint=hint)
+
     hints = []
     if len(failures) == limit and counts.failed > limit:
         hints += [
@@ -161,7 +177,10 @@ def _show(
             "To retry them, run this command. For one job, write its ID in place of 'all'.",
             context.to_copy(request.line(b"retry", b"all")),
         ]
-    return CommandResult(hint="\n".join(["", *hints]) or None)
+
+    if not hints:
+        return CommandResult()
+    return CommandResult(hint="\n".join(["", *hints]))
 
 
 def _failure_text(failure: JobFailure, layout: TableLayout) -> str:
@@ -173,8 +192,10 @@ def _failure_text(failure: JobFailure, layout: TableLayout) -> str:
     if failure.attempts is not None:
         rows.append(("attempts", str(failure.attempts)))
     rows.append(("value", beginning_of(failure.data)))
+
     first, *others = _reason_lines(failure.reason)
     rows += [("reason", first), *(("", line) for line in others)]
+
     lines = "".join(f"  {label:8}  {text}".rstrip() + "\n" for label, text in rows)
     return f"\n{layout.head(visible(failure.id))}\n{lines}"
 
@@ -182,7 +203,8 @@ def _failure_text(failure: JobFailure, layout: TableLayout) -> str:
 def _reason_lines(reason: str | None) -> list[str]:
     if reason is None:
         return ["not recorded; see the log of the worker"]
-    lines = list(map(visible, reason.rstrip("\n").split("\n")))
+
+    lines = [visible(line) for line in reason.rstrip("\n").split("\n")]
     if len(lines) > REASON_LINES_SHOWN:
         # A message begins with its subject, and a traceback ends with it.
         half = REASON_LINES_SHOWN // 2
@@ -238,10 +260,12 @@ def _retry(
         raise NotDone(f"not done: {problem}")
 
     fields = _retry_fields(prefix, retried, CommandOutcome.DONE)
-    text = Unwrapped(f"done: {_jobs(retried)} of {text_of(prefix)} will run again")
     if not keys:
         text = Unwrapped(f"{text_of(prefix)} has no failed jobs")
-    return CommandResult(text, [fields], hint=None if keys else _unused_hint(context, prefix))
+        return CommandResult(text, [fields], hint=_unused_hint(context, prefix))
+
+    text = Unwrapped(f"done: {_jobs(retried)} of {text_of(prefix)} will run again")
+    return CommandResult(text, [fields])
 
 
 def _failed_keys(context: CommandContext, request: QueueRequest, folder: bytes) -> list[bytes]:
@@ -268,8 +292,11 @@ def _retries(
     started: deque[tuple[bytes, Future[bool]]] = deque()
     try:
         for number, key in enumerate(keys, start=1):
-            started.append((key, pool.submit(queue.retry, text_of(key.removeprefix(folder)))))
-            while started and (len(started) == RETRIES_AT_A_TIME or number == len(keys)):
+            job_id = text_of(key.removeprefix(folder))
+            started.append((key, pool.submit(queue.retry, job_id)))
+
+            is_last = number == len(keys)
+            while started and (len(started) == RETRIES_AT_A_TIME or is_last):
                 oldest, future = started.popleft()
                 yield oldest, future.result()
     finally:

@@ -32,14 +32,18 @@ _INIT: Final = ("cluster_id", "epoch", "is_new")
 
 def forget(context: CommandContext, *typed_names: str, yes: bool = False) -> CommandResult:
     """Run `forget NAME [NAME...] [--yes]`, which wipes servers and restarts them empty."""
-    names = Names(dict.fromkeys(context.servers.resolve(each) for each in typed_names))
+    resolved = [context.servers.resolve(typed) for typed in typed_names]
+    names = Names(dict.fromkeys(resolved))
     assert context.processes is not None, "only a shell that manages processes has this command"
     where = "in memory and on disk" if context.processes.has_disks else "in memory"
+
     risk = objection_to_wipe(evidence_of(context), names)
     if risk is not None:
         warning = f"'forget' deletes the data of {names} {where}. {risk}"
         context.confirm(warning, f"forget {' '.join(names)}", is_given=yes)
+
     context.processes.forget(names)
+
     text = f"{names} {names:was|were} wiped ({where}) and restarted empty"
     lost = urgent_advice(context, names)
     message = f"{text}.\n{lost}" if lost else f"{text}; 'status' shows the resync"
@@ -75,7 +79,10 @@ def recover(
         if yes is None:
             context.say(f"To confirm, copy this cluster ID: {wanted}")
         question = cluster_id_question(cluster_id)
-        given = yes if context.ask is None or yes is not None else context.ask(question)
+        given = yes
+        if given is None and context.ask is not None:
+            given = context.ask(question)
+
         if not given:
             raise NotDone("no ID was given; nothing was changed")
         if not question.accepts(given):
@@ -118,6 +125,7 @@ def init(context: CommandContext, *, yes: bool = False) -> CommandResult:
         state_of(context.client).begin_anew()
     for notice in created.notices:
         context.say(notice)
+
     values = (created.cluster.cluster_id.hex(), created.cluster.epoch, created.is_new)
     return CommandResult(created.text, [dict(zip(_INIT, values, strict=True))])
 

@@ -7,25 +7,23 @@ from raftudp.diagnosis.evidence import Evidence
 from raftudp.errors import NotDone
 from raftudp_shell.printing.command_results import CommandResult, failed_action, server_action
 from raftudp_shell.running.context import CommandCode, CommandContext
-from raftudp_shell.running.findings import urgent_advice
+from raftudp_shell.running.findings import stopped_servers, urgent_advice
 
 
 def run(context: CommandContext, *typed_names: str) -> CommandResult:
     """Run `start [NAME...]`, which starts the named servers, or else all stopped servers."""
     assert context.processes is not None
-    names = tuple(dict.fromkeys(context.servers.resolve(each) for each in typed_names))
-    if not names:
-        names = tuple(n for n in context.servers.known() if not context.processes.is_running(n))
+    resolved = [context.servers.resolve(typed) for typed in typed_names]
+    names = tuple(dict.fromkeys(resolved or stopped_servers(context)))
     if not names:
         raise NotDone("no server is stopped")
     context.servers.refuse_paused(names)
 
     has_disks = context.processes.has_disks
     known = Evidence(context.servers.ask()).best_informed if has_disks else None
-    before = (
-        {member.name: member.instance_id for member in known.membership.members} if known else {}
-    )
-    earlier = {name: context.processes.failure(name) for name in names}
+    members = known.membership.members if known else ()
+    earlier_ids = {member.name: member.instance_id for member in members}
+    earlier_failures = {name: context.processes.failure(name) for name in names}
 
     for name in names:
         context.processes.start(name)
@@ -34,12 +32,14 @@ def run(context: CommandContext, *typed_names: str) -> CommandResult:
     for name in names:
         if (failure := context.processes.failure(name)) is not None:
             raise NotDone(f"{name} was started, and {failure.text}")
-        if (failure := earlier[name]) is not None:
+        if (failure := earlier_failures[name]) is not None:
             context.say(f"{name} had failed before: it {failure.text}")
 
     best = Evidence(reports).best_informed
     removed = best.membership.dismissed if best else ()
-    kept = [name for name in names if has_disks and _has_its_data(name, reports, before.get(name))]
+    kept = []
+    if has_disks:
+        kept = [name for name in names if _has_its_data(name, reports, earlier_ids.get(name))]
     empty = tuple(name for name in names if name not in {*removed, *kept})
     lost = urgent_advice(context, empty)
 
@@ -52,15 +52,18 @@ def run(context: CommandContext, *typed_names: str) -> CommandResult:
         elif name in kept:
             text = f"{name} is started with the data on its disk"
         elif lost is not None:
-            text = f"{name} is started, but {'its disk' if has_disks else 'it'} is empty"
+            what = "its disk" if has_disks else "it"
+            text = f"{name} is started, but {what} is empty"
         else:
             why = ", because its disk is empty" if has_disks else ""
             text = f"{name} is started, and gets its data from the others{why}"
         if name != names[-1]:
             context.show(server_action("start", name, text))
 
-    after = f".\n{lost}" if lost else "; 'status' shows when it is ready"
-    return server_action("start", names[-1], text if names[-1] in removed else text + after)
+    last = names[-1]
+    if last not in removed:
+        text += f".\n{lost}" if lost else "; 'status' shows when it is ready"
+    return server_action("start", last, text)
 
 
 def _has_its_data(name: str, reports: Iterable[ServerReport], before: bytes | None) -> bool:
@@ -73,7 +76,11 @@ def _has_its_data(name: str, reports: Iterable[ServerReport], before: bytes | No
     answers = [report.answer for report in reports if report.answer and report.name == name]
     if not answers:
         return True  # it was asked a moment ago, so this is not known
-    return answers[0].instance_id == before if before else answers[0].cluster is not None
+
+    answer = answers[0]
+    if before:
+        return answer.instance_id == before
+    return answer.cluster is not None
 
 
 START = CommandCode(run, failed_action)

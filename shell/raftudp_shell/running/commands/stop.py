@@ -23,7 +23,8 @@ END_TIMEOUT_S = 10.0
 
 def run(context: CommandContext, *typed_names: str, yes: bool = False) -> CommandResult:
     """Run `stop NAME [NAME...] [--yes]`, which shuts servers down gracefully."""
-    names = tuple(dict.fromkeys(context.servers.resolve(each) for each in typed_names))
+    resolved = [context.servers.resolve(typed) for typed in typed_names]
+    names = tuple(dict.fromkeys(resolved))
     in_memory = _losing_data(context, names)
     confirm_stop(context, names, list(in_memory), is_given=yes)
 
@@ -88,8 +89,11 @@ def confirm_stop(
             they = f"{in_memory[0]} stops" if len(in_memory) == 1 else "they stop"
             warning = f"The data of {listed(in_memory)} is in memory, and is lost if {they}. {risk}"
             context.confirm(warning, command, is_given=is_given)
-    elif (name := _only_member(context)) is not None and name in names:
-        context.confirm(str(WOULD_STOP.found(servers=[name])), command, is_given=is_given)
+    else:
+        only_member = _only_member(context)
+        if only_member is not None and only_member in names:
+            warning = str(WOULD_STOP.found(servers=[only_member]))
+            context.confirm(warning, command, is_given=is_given)
 
 
 def _stop(context: CommandContext, name: str) -> str:

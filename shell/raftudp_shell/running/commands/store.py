@@ -47,7 +47,8 @@ def run(context: CommandContext, *words: str) -> CommandResult:
     holds locally.
     """
     # A server may have the name `dump`, but only the word can come before two more arguments.
-    if words[:1] == (_DUMP,) and (len(words) == 3 or not context.servers.has_name(_DUMP)):
+    begins_with_dump = words[:1] == (_DUMP,)
+    if begins_with_dump and (len(words) == 3 or not context.servers.has_name(_DUMP)):
         words = words[1:]
     return _show(context, *words)
 

@@ -1,6 +1,6 @@
 """The command `watch`, which prints the keys with a prefix, and then each change to them."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain
 
 from raftudp.client.inspection.json_fields import JsonObject, change_fields
@@ -21,14 +21,18 @@ def run(
     """Run `watch [PREFIX] [--count N] [--changes]`, which prints the current keys (except with
     --changes), and then each change.
     """
-    if count is not None and not (count.isascii() and count.isdecimal() and int(count)):
-        raise WrongUsage(f"--count needs an integer of at least 1, not '{count}'")
+    left = None
+    if count is not None:
+        is_number = count.isascii() and count.isdecimal()
+        if not is_number or int(count) == 0:
+            raise WrongUsage(f"--count needs an integer of at least 1, not '{count}'")
+        left = int(count)
 
-    left = None if count is None else int(count)
     start = bytes_of(prefix)
-    after = None
     check_printable(start)
     hint = star_hint(context, start, "watch", "watch")
+
+    after = None
     if changes:
         page = context.client.read_page(start, limit=1)
         after = watch_position(page, page.revision)
@@ -42,14 +46,17 @@ def run(
 
         context.show(CommandResult())  # the wait for an answer is over
         if context.shows_routine:
-            waiting = f"waiting for changes after revision {revision}"
-            context.say(waiting if changes else revision_note(revision))
+            if changes:
+                context.say(f"waiting for changes after revision {revision}")
+            else:
+                context.say(revision_note(revision))
         if hint:
             context.say(hint)
 
         # Printing each of many changes alone would be slower than writing them.
-        for some in chain([contents], ([change, *watched.take_all()] for change in watched)):
-            shown = _without_hidden(some, start)[:left]
+        later_batches = ([change, *watched.take_all()] for change in watched)
+        for batch in chain([contents], later_batches):
+            shown = _without_hidden(batch, start)[:left]
             context.show(_result(shown))
             if left is not None:
                 left -= len(shown)
@@ -74,13 +81,14 @@ def _without_hidden(changes: Iterable[Change], prefix: bytes) -> list[Change]:
 
 
 def _result(changes: Sequence[Change]) -> LongResult:
-    lines = (
-        f"{visible(text_of(key))} {'is deleted' if value is None else f'= {shown_value(value)}'}"
-        f"  (revision {revision})\n"
-        for key, value, revision, _ in changes
-    )
     objects = map(change_fields, changes)
-    return LongResult(lambda _: joined(lines), json_lines(objects), is_paged=False)
+    return LongResult(lambda _: joined(_lines(changes)), json_lines(objects), is_paged=False)
+
+
+def _lines(changes: Iterable[Change]) -> Iterator[str]:
+    for key, value, revision, _ in changes:
+        state = "is deleted" if value is None else f"= {shown_value(value)}"
+        yield f"{visible(text_of(key))} {state}  (revision {revision})\n"
 
 
 def failed_fields(_failed: FailedCommand) -> JsonObject:

@@ -83,9 +83,8 @@ def _for_application(context: CommandContext) -> CommandResult:
     view = run_blocking(view_of, state_of(context.client))
     explanation = view.explanation()
     lines = [explanation.text, "\nServers:", *(f"  {each}" for each in view.servers), ""]
-    lines.append(
-        NOT_CHECKED.format("in a replica's pod" if view.is_in_pod else "with the cluster key")
-    )
+    where = "in a replica's pod" if view.is_in_pod else "with the cluster key"
+    lines.append(NOT_CHECKED.format(where))
     if explanation.command:
         lines += ["Next, run:", explanation.command]
     return CommandResult("\n".join(lines), [why_fields(explanation)], ExitStatus.FAILED)
@@ -116,9 +115,11 @@ def error_text(context: CommandContext, error: RaftudpError) -> str:
     if error.finding is not None:
         advice = urgent_advice(context, is_brief=True) if context.processes else None
         return error.outcome + (advice or for_prompt(error.finding, context.places))
+
     are_all_stopped = stopped and len(stopped) == len(context.servers.known())
-    is_about_them = are_all_stopped and isinstance(error, NotDone | NoAnswer)
-    return (urgent_advice(context) if is_about_them else None) or str(error)
+    if are_all_stopped and isinstance(error, NotDone | NoAnswer):
+        return urgent_advice(context) or str(error)
+    return str(error)
 
 
 WHY = CommandCode(run, failed_fields)

@@ -53,9 +53,11 @@ def line_of(key: bytes, value: bytes, warnings: FileWarnings, *, is_stripped: bo
     if not VARIABLE_NAME.fullmatch(name):
         advice = _OTHER_NAMES if is_stripped else _STRIP_PREFIX
         warnings.add(f"{_NO_NAME} {advice}", name)
+
     written, problem = _written(text_of(value))
     if problem is not None:
         warnings.add(problem, name)
+
     comment = _AFTER_BACKSLASH if value.endswith(b"\\") else ""
     return f"{_written_name(name)}={written}\n{comment}"
 
@@ -86,7 +88,8 @@ def _written(text: str) -> tuple[str, str | None]:
         return f"'{text}'", problem
 
     inner, escapes = _SPECIAL.subn(r"\\\g<0>", text)
-    return f'"{inner}"', _ESCAPED_CHARACTERS if escapes else None
+    problem = _ESCAPED_CHARACTERS if escapes else None
+    return f'"{inner}"', problem
 
 
 def _escaped(text: str) -> str:

@@ -44,9 +44,13 @@ class FileWarnings:
         """The warnings, each after `label`, in the order in which they first occurred."""
         lines = []
         for reason, places in self._places.items():
+            names = ", ".join(places)
             others = self._counts[reason] - len(places)
-            names = ", ".join(places) + (f" and {others:,} more" if others else "")
-            lines.append(f"{label}{names}: {reason}" if names else f"{label}{reason}")
+            if others:
+                names += f" and {others:,} more"
+
+            warning = f"{names}: {reason}" if names else reason
+            lines.append(label + warning)
         return lines
 
 

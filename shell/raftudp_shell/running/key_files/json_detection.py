@@ -45,7 +45,8 @@ def detect_format(text: str) -> FileFormat:
     """
     first, has_more = _beginning_of(text)
     listed = first if isinstance(first, list) else [first]
-    match listed[0] if listed else None:
+    first_entry = listed[0] if listed else None
+    match first_entry:
         case {"key": str(), "flags": Number(), "value": _} | {"Key": str(), "Flags": Number()}:
             return FileFormat.CONSUL
         # In a single object, a text as "flags" is one of three keys of the format json.
@@ -95,12 +96,14 @@ def _beginning_of_object(window: TextWindow) -> _Beginning:
         for number, field in enumerate(field_names(window)):
             if number == MEMBERS_READ_AHEAD and not _FORMAT_FIELD.search(window.text):
                 return _Beginning({})
+
             if field == "kvs" and next_character(window) == "[":
                 fields[field] = []
                 if isinstance(fields.get("header"), dict) or _read_past_long_list(window):
                     return _Beginning({"header": {}, "kvs": []})
             else:
-                fields[field if field in KNOWN_FIELDS else None] = read_value(window)
+                known_name = field if field in KNOWN_FIELDS else None
+                fields[known_name] = read_value(window)
         return _Beginning(fields, has_more=find_document(window))
     return _Beginning(fields)
 

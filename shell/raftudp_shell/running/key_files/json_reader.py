@@ -178,6 +178,7 @@ class _JsonReader(_Reader):
                 if first != "[":
                     read_value(window)  # it may be no JSON at all
                 raise ValueError('the format json is one object, such as {"NAME": "VALUE"}')
+
             for name in field_names(window):
                 yield window.line(), (name, read_value(window))
 
@@ -215,9 +216,13 @@ class _JsonLinesReader(_Reader):
             self._seen_fields.update(dict.fromkeys(entry))
 
     def _result(self) -> KeyFile:
+        warning = _OTHER_FIELDS
+        if self._count == 1:
+            warning += _AS_KEYS
+
         for name in self._seen_fields:
             if name not in _ENTRY_FIELDS:
-                self._warnings.add(_OTHER_FIELDS + (_AS_KEYS if self._count == 1 else ""), name)
+                self._warnings.add(warning, name)
         return KeyFile(self._warnings.lines())
 
 
@@ -273,7 +278,8 @@ class _EtcdReader(_Reader):
                 has_list = True
                 yield from _listed_entries(self._window)
             else:
-                fields[name if name in KNOWN_FIELDS else None] = read_value(self._window)
+                known_name = name if name in KNOWN_FIELDS else None
+                fields[known_name] = read_value(self._window)
 
         if fields.get("more"):
             self._warnings.add(_INCOMPLETE)

@@ -48,8 +48,10 @@ def documents(window: TextWindow) -> Iterator[str]:
         if window.text.startswith("\n{", window.position):
             first = "{"
             window.skip_and_fill(window.position + 1)
-        elif (first := next_character(window, _BETWEEN_DOCUMENTS)) not in '{["-0123456789tfn':
-            raise _not_json(window, f"unexpected {first!r} after the end of the data")
+        else:
+            first = next_character(window, _BETWEEN_DOCUMENTS)
+            if first not in '{["-0123456789tfn':
+                raise _not_json(window, f"unexpected {first!r} after the end of the data")
 
 
 def next_character(window: TextWindow, space: re.Pattern[str] = _SPACE) -> str:
@@ -90,8 +92,11 @@ def elements(window: TextWindow, closing: str = "]") -> Iterator[None]:
             end = comma.end()
             del comma  # a match keeps the whole text in memory
             window.skip_and_fill(end)
-        elif has_more := next_character(window) != closing:
-            _skip_comma(window, closing)
+        else:
+            has_more = next_character(window) != closing
+            if has_more:
+                _skip_comma(window, closing)
+
     window.skip_to(window.position + 1)
 
 
@@ -131,7 +136,8 @@ def _decoding_error(window: TextWindow, error: json.JSONDecodeError) -> ValueErr
     """The error for invalid JSON."""
     window.skip_to(error.pos)
     if "trailing comma" in error.msg:
-        return _last_comma(window, "}" if "object" in error.msg else "]")
+        closing = "}" if "object" in error.msg else "]"
+        return _last_comma(window, closing)
     return _not_json(window, error.msg)
 
 

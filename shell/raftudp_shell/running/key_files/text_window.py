@@ -90,7 +90,10 @@ class TextWindow:
             characters += len(piece)
 
         self.text = "".join(pieces)
-        self._filled_until = characters + (1 if self.has_end else -IMPORT_ENTRY_CHARACTERS_MAXIMUM)
+        if self.has_end:
+            self._filled_until = characters + 1
+        else:
+            self._filled_until = characters - IMPORT_ENTRY_CHARACTERS_MAXIMUM
 
     @staticmethod
     def is_too_long(characters: int) -> bool:
@@ -106,7 +109,10 @@ class TextWindow:
     def column(self) -> int:
         """The number of the character at `position` in its line."""
         line_end = self.text.rfind("\n", 0, self.position)
-        return self.position - line_end + (self._dropped_columns if line_end < 0 else 0)
+        column = self.position - line_end
+        if line_end < 0:
+            column += self._dropped_columns
+        return column
 
     def too_long(self) -> ValueError:
         """Return the error for an entry that starts at `position` and is too long to fit into the
