@@ -41,11 +41,9 @@ def request_in(words: Sequence[str]) -> QueueRequest:
     action = _taken_action(rest)
     retries = action in _RETRY_WORDS
 
-    match words:
-        case [first, second, _] if first.lower() in _RETRY_WORDS and second == ALL:
-            rest.reverse()  # the prefix comes last
-        case _:
-            pass
+    has_prefix_last = len(words) == 3 and words[0].lower() in _RETRY_WORDS and words[1] == ALL
+    if has_prefix_last:
+        rest.reverse()
 
     if not rest or (retries and rest == [ALL]):
         return QueueRequest(prefix=None, retries=retries)
@@ -57,8 +55,8 @@ def request_in(words: Sequence[str]) -> QueueRequest:
 
 def _taken_action(words: list[str]) -> str | None:
     """Remove the word that names the action, and return it."""
-    # The second place comes first, so `queue retry retry ID` works in a script for any prefix.
     last = len(words) - 1
+    # The second place comes first, so `queue retry retry ID` works in a script for any prefix.
     for names, places in ((_RETRY_WORDS, (1, 0, last)), (_SHOW_WORDS, (1, 0))):
         for place in places:
             if 0 <= place <= last and words[place].lower() in names:

@@ -32,7 +32,9 @@ def indented_lines(value: bytes) -> list[str] | None:
         if token in ("}", "]"):
             depth -= 1
             lines.append(_INDENT * depth)
+
         lines[-1] += ": " if token == ":" else token  # noqa: S105  # of JSON
+
         if token in ("{", "["):
             depth += 1
             if depth > DEPTH_MAXIMUM:

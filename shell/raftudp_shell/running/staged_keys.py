@@ -60,10 +60,12 @@ class StagedKeys:
         bit = hash(key) % (8 * _FILTER_BYTES)
         if not self._seen[bit >> 3] & 1 << (bit & 7):
             return None
+
         key = self.prefix + key
-        query = "SELECT value FROM wanted WHERE key = ?"
         if key in self._batch:
             return self._batch[key]
+
+        query = "SELECT value FROM wanted WHERE key = ?"
         row = self._database.execute(query, (key,)).fetchone()
         return None if row is None else row[0]
 
@@ -127,7 +129,8 @@ class StagedKeys:
     def count(self, *, is_growing: bool | None) -> int:
         """The number of writes that `changes` returns for the same argument."""
         query = "SELECT count(*) FROM changes WHERE coalesce((growth > 0) = ?, 1)"
-        return int(self._database.execute(query, (is_growing,)).fetchone()[0])
+        (count,) = self._database.execute(query, (is_growing,)).fetchone()
+        return int(count)
 
 
 @contextmanager

@@ -54,8 +54,13 @@ def _remedy(context: CommandContext, comparison: Comparison) -> str | None:
     deterministic, the advice is to repair the state machine, because the data would soon differ
     again after a resync.
     """
-    compared = [ServerReport(s.address, s.name, None, None) for s in comparison.servers if s.digest]
+    compared = [
+        ServerReport(server.address, server.name, answer=None, error=None)
+        for server in comparison.servers
+        if server.digest
+    ]
     diagnoses = context.client.ask_diagnosis([report.server for report in compared])
+
     found = differing_machines(Evidence(compared, diagnoses=diagnoses))
     if found is None and 0 < len(comparison.different) < len(comparison.servers):
         case = advice.DATA_DIFFERS if context.processes is None else advice.DATA_DIFFERS_HERE

@@ -25,11 +25,12 @@ def delete_prefix(context: CommandContext, prefix: bytes, *, is_confirmed: bool)
     """
     pages = KeyPages(context.client, prefix, is_one_moment=False)
     has_keys = any(_deletions(pages, prefix))
-    if has_keys and not is_confirmed and (context.ask is not None or not prefix):
+    needs_confirmation = context.ask is not None or not prefix
+    if has_keys and needs_confirmation and not is_confirmed:
         head = "This will change the cluster:" if prefix else "An empty prefix means all keys:"
         preview = summary(head, _deletions(pages, prefix))
         require_same_data(context, pages.revision)
-        context.confirm(preview, None, is_given=False)
+        context.confirm(preview, command=None, is_given=False)
         require_same_data(context, pages.revision)
 
     fields = submit_fields(Operation.DELETE, prefix, None, None, CommandOutcome.DONE)

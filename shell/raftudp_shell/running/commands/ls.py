@@ -64,7 +64,6 @@ def run(
         column = (item.key if keys else item.value for item in items)
         lines = joined(f"{text_of(each)}\n" for each in column)
         objects = ({field_name: text_or_base64(each)} for each in column)
-        objects = ({"key" if keys else "value": text_or_base64(each)} for each in column)
         context.show(LongResult(lambda _: lines, with_items(fields, objects, outcome), is_raw=True))
     elif details:
         marked = _with_expiry(context, items)

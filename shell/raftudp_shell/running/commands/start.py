@@ -14,7 +14,8 @@ def run(context: CommandContext, *typed_names: str) -> CommandResult:
     """Run `start [NAME...]`, which starts the named servers, or else all stopped servers."""
     assert context.processes is not None
     resolved = [context.servers.resolve(typed) for typed in typed_names]
-    names = tuple(dict.fromkeys(resolved or stopped_servers(context)))
+    wanted = resolved or stopped_servers(context)
+    names = tuple(dict.fromkeys(wanted))
     if not names:
         raise NotDone("no server is stopped")
     context.servers.refuse_paused(names)

@@ -81,8 +81,9 @@ def _without_hidden(changes: Iterable[Change], prefix: bytes) -> list[Change]:
 
 
 def _result(changes: Sequence[Change]) -> LongResult:
+    lines = _lines(changes)
     objects = map(change_fields, changes)
-    return LongResult(lambda _: joined(_lines(changes)), json_lines(objects), is_paged=False)
+    return LongResult(lambda _: joined(lines), json_lines(objects), is_paged=False)
 
 
 def _lines(changes: Iterable[Change]) -> Iterator[str]:

@@ -5,9 +5,10 @@ from typing import Final
 
 _LINE_CHARACTERS_READ: Final = 1_000
 _TO_JSON: Final = 'Convert it to JSON, such as {"NAME": "VALUE"}'
+_SECTION: Final = r"\[\[?(?!(?:true|false|null)\])[A-Za-z_][\w .:/\"-]*\]\]?\s*(?:[#;].*)?$"
 _FORMATS: Final = (
     (
-        r"\[\[?(?!(?:true|false|null)\])[A-Za-z_][\w .:/\"-]*\]\]?\s*(?:[#;].*)?$",
+        _SECTION,
         (
             "this looks like INI or TOML, which is not read. Remove the [section] lines, and write"
             " NAME=VALUE on each line"
@@ -62,9 +63,12 @@ def other_format(line: str) -> str | None:
     Returns None if no format is recognised.
     """
     start = line[:_LINE_CHARACTERS_READ]
-    return next((advice for pattern, advice in _FORMATS if re.match(pattern, start)), None)
+    for pattern, advice in _FORMATS:
+        if re.match(pattern, start):
+            return advice
+    return None
 
 
 def is_section(line: str) -> bool:
     """Whether this is `[section]` of an INI or TOML file, which begins like a list in JSON."""
-    return re.match(_FORMATS[0][0], line[:_LINE_CHARACTERS_READ]) is not None
+    return re.match(_SECTION, line[:_LINE_CHARACTERS_READ]) is not None
