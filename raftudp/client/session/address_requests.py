@@ -82,7 +82,8 @@ class AddressRequests:
     def _has_listed_short_form(self, server: str) -> bool:
         servers = self._requests.roster.servers.values()
         listed = (known.address for known in servers if known.configured)
-        return any(address != server and is_short_form(address, server) for address in listed)
+        others = (address for address in listed if address != server)
+        return any(is_short_form(address, server) for address in others)
 
     def receive(self, source: AnswerSource, answer: AddressAnswer) -> None:
         """Keep the address for `take_reported`, unless it is empty or was not asked for."""

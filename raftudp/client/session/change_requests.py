@@ -357,6 +357,7 @@ class PendingChanges(PendingRequest):
         apart_us = abs(self.submitted_us - first.submitted_us)
         if first is self or first.is_ended or apart_us > EQUAL_WITHIN_US:
             return False
+
         self._first = first
         first._equals.append(self)
         return True
@@ -395,8 +396,12 @@ class PendingChanges(PendingRequest):
         self._equals = []
         super().finish(value)
         for equal in equals:
-            if not equal.is_ended:  # each caller raises its own error
-                equal.finish(copy(value) if isinstance(value, ClientError) else value)
+            if equal.is_ended:
+                continue
+            if isinstance(value, ClientError):
+                equal.finish(copy(value))  # each caller raises its own error
+            else:
+                equal.finish(value)
 
     def drop(self, *, is_answered: bool = False) -> None:
         super().drop(is_answered=is_answered)
@@ -435,25 +440,30 @@ class PendingChanges(PendingRequest):
 
         # A server that may not answer is asked not to wait, so that its silence is noticed soon.
         known = watched.current, self._leader, self.requests.search.serving
-        answers = not self.tries and server in known
-        wait_ms = self._wait_ms(now_us) if answers and not self._held else 0
+        is_answering = not self.tries and server in known
+        may_wait = is_answering and not self._held
+        wait_ms = self._wait_ms(now_us) if may_wait else 0
         request = self._message(wait_ms)
         delivery = self.requests.transport.send(server.address, request, now_us, wanted.cluster)
 
-        probed_us = None if answers else watched.probe(server, now_us)
-        if not answers and not watched.is_confirmed(server):
-            watched.begin_search(self, server, now_us)
+        probed_us = None
+        if not is_answering:
+            probed_us = watched.probe(server, now_us)
+            if not watched.is_confirmed(server):
+                watched.begin_search(self, server, now_us)
 
         self.tries += 1
         self._due_us = self._due_us or now_us + wait_ms * 1_000
+
         is_first_repetition = self._late_count == 1 and self.tries == 2
+        margin_us = SHORT_MARGIN_US if is_first_repetition else MARGIN_US
         self.response_timer = self.requests.response_timers.expect(
             server,
             delivery,
             max(0, self._late_count - 1),
             lambda: self._timed_out(server, probed_us),
             now_us,
-            held_us=wait_ms * 1_000 + (SHORT_MARGIN_US if is_first_repetition else MARGIN_US),
+            held_us=wait_ms * 1_000 + margin_us,
             of_kind=watched.window.round_trips,
         )
 
@@ -531,13 +541,16 @@ class PendingChanges(PendingRequest):
         if current is not None and current.address not in useless and not current.ended_process:
             return current
 
-        possible = [s for s in roster.servers.values() if s.address not in useless]
+        possible = [server for server in roster.servers.values() if server.address not in useless]
         if not possible:
             members = roster.add_members()
-            possible = [s for s in members if s.address not in useless]
-        answering = [s for s in possible if s.is_answering]
-        confirmed = [s for s in answering if self._watched.is_confirmed(s)]
-        return self._watched.random.choice(confirmed or answering or possible) if possible else None
+            possible = [server for server in members if server.address not in useless]
+        if not possible:
+            return None
+
+        answering = [server for server in possible if server.is_answering]
+        confirmed = [server for server in answering if self._watched.is_confirmed(server)]
+        return self._watched.random.choice(confirmed or answering or possible)
 
     def _preferred_leader(self) -> KnownServer | None:
         wanted = self.wanted
@@ -598,7 +611,9 @@ class PendingChanges(PendingRequest):
         to.
         """
         timer = self.response_timer
-        return server is (self._late_at or self._held_from if timer is None else timer.server)
+        if timer is not None:
+            return server is timer.server
+        return server is (self._late_at or self._held_from)
 
     def receive(self, source: AnswerSource, answer: Answer, now_us: int) -> None:
         """Process a replica's answer to the watch request. Raises DecodeError if its changes are
@@ -615,7 +630,8 @@ class PendingChanges(PendingRequest):
             case WatchPage(_, loss, begins_after):
                 self._lacks_changes(server, begins_after, loss)
             case EventsAnswer(_, Failure.NONE, current, place, events):
-                self._take(server, tuple(map(change_of, events)), place, current, now_us)
+                changes = tuple(map(change_of, events))
+                self._take(server, changes, place, current, now_us)
             case EventsAnswer(_, Failure.FORGOTTEN, first):
                 self._lacks_changes(server, first - 1, Loss.NONE)
             case EventsAnswer():
@@ -651,7 +667,8 @@ class PendingChanges(PendingRequest):
             # A watch that starts in the future must not report that revision as progress.
             revision = min(place.after, current)
             self.requests.seen_keys.raise_to(revision)
-            self.finish(Changes(SharedChanges(held), revision, place.after < current))
+            has_more = place.after < current
+            self.finish(Changes(SharedChanges(held), revision, has_more))
             return
 
         self._deadlines.postpone(self.handle, now_us + self._timeout_us)
@@ -679,7 +696,8 @@ class PendingChanges(PendingRequest):
 
         is_other_epoch = answer.reason is RefusalReason.OTHER_EPOCH
         if answer.reason in PERMANENT:
-            self.finish(refused_for_good(refusal_text(server, answer.reason), answer.reason))
+            text = refusal_text(server, answer.reason)
+            self.finish(refused_for_good(text, answer.reason))
         elif answer.reason is RefusalReason.RESTORING:
             self.finish(restore_in_progress())
         elif is_other_epoch and theirs is not None and not is_later(self.wanted.cluster, theirs):

@@ -45,7 +45,9 @@ within this time.
 
 def _is_held(request: Request | None) -> TypeIs[Watch | LockWait]:
     """Whether `request` is a Watch or LockWait that allows the replica to delay its answer."""
-    return (type(request) is Watch or type(request) is LockWait) and request.wait_ms > 0
+    if type(request) is Watch or type(request) is LockWait:
+        return request.wait_ms > 0
+    return False
 
 
 @dataclass(slots=True)
@@ -87,10 +89,12 @@ class EarlyRequests:
             return NEVER
         if not _is_held(request):
             return now_us + self.calls.wait_us(type(request), now_us)
+
         self._forget_old(now_us)
         previous = self._answered.get(request.key)
         if previous is None or previous.server is not server:
             return now_us + self._first_waits[type(request)].wait_us(None, now_us)
+
         previous.successor = delivery
         return NEVER  # the replica expects this request, and says so if it does not come
 
@@ -128,11 +132,15 @@ class EarlyRequests:
         """Resend a Watch or LockWait with its remaining wait time. The replica recognises the
         retransmission by its smaller `wait_ms`.
         """
-        if _is_held(request := delivery.request) and not delivery.is_under_way:
-            wait_ms = request.wait_ms - 1 - (now_us - delivery.progress_us) // 1_000
-            if wait_ms > 0:
-                request = request._replace(wait_ms=wait_ms)
-                self._transport.send(server.address, request, now_us, delivery.cluster)
+        request = delivery.request
+        if not _is_held(request) or delivery.is_under_way:
+            return
+
+        waited_ms = (now_us - delivery.progress_us) // 1_000
+        wait_ms = request.wait_ms - 1 - waited_ms
+        if wait_ms > 0:
+            request = request._replace(wait_ms=wait_ms)
+            self._transport.send(server.address, request, now_us, delivery.cluster)
 
     def note_end(self, server: KnownServer, delivery: Delivery) -> None:
         """Record the response time of a request that has ended, if the server has answered since it
@@ -153,6 +161,7 @@ class EarlyRequests:
         request = delivery.request
         if not _is_held(request):
             return
+
         self._forget(request.key)
         if type(answer) is LockTurn:  # the leader expects a write, and no further wait
             self._first_waits[LockWait].earn(CREDITS_PER_TURN)
@@ -176,6 +185,9 @@ class EarlyRequests:
             del self._keys[answered.number]
 
     def _forget_old(self, now_us: int) -> None:
-        answered = self._answered
-        while answered and answered[key := next(iter(answered))].when_us + KEPT_US < now_us:
-            self._forget(key)
+        while self._answered:
+            oldest_key = next(iter(self._answered))
+            kept_until_us = self._answered[oldest_key].when_us + KEPT_US
+            if now_us <= kept_until_us:
+                return
+            self._forget(oldest_key)

@@ -224,7 +224,8 @@ class LeaderSearch:
     def _pause(self, now_us: int) -> None:
         """Start a new search after a short pause, because the leader has refused a request."""
         self._note_no_leader(now_us)
-        self._restart_after(min(self._pause_us(now_us), PAUSE_US_MAXIMUM), now_us)
+        pause_us = min(self._pause_us(now_us), PAUSE_US_MAXIMUM)
+        self._restart_after(pause_us, now_us)
 
     def _note_no_leader(self, now_us: int) -> None:
         if now_us >= self._no_leader_us + HANDOVER_US:
@@ -254,8 +255,8 @@ class LeaderSearch:
         if self.serving is not None or not self._is_wanted():
             return
 
-        asked = self._rounds * ASKED_AT_A_TIME // len(self._roster.servers)
-        if asked >= ROUNDS_BEFORE_GIVING_UP and self._needs_administrator():
+        hellos_per_server = self._rounds * ASKED_AT_A_TIME // len(self._roster.servers)
+        if hellos_per_server >= ROUNDS_BEFORE_GIVING_UP and self._needs_administrator():
             self._give_up()
             return
 
@@ -305,7 +306,8 @@ class LeaderSearch:
         former = [server for server in known if not (server.configured or server.is_answering)]
         answering = [server for server in known if server.is_answering]
         if answering and len(former) >= MANY_FORMER_ADDRESSES:
-            servers.append(max(answering, key=lambda server: server.answered_us or 0))
+            last_to_answer = max(answering, key=lambda server: server.answered_us or 0)
+            servers.append(last_to_answer)
         return servers
 
     def ask_once(self, address: str, now_us: int) -> None:
@@ -340,18 +342,17 @@ class LeaderSearch:
         elect a leader. Other servers may know better, so the search continues until all have
         answered or had time to answer.
         """
-        server = self._roster.server_at(self._asked.pop(request).server.address)
-        self._roster.note_refusal(server, reason, LeaderHint("", ""))
+        hello = self._asked.pop(request)
+        server = self._roster.server_at(hello.server.address)
+        self._roster.note_refusal(server, reason, LeaderHint(name="", address=""))
         self.abandon(server, now_us)
         self._give_up_if_all_agree()
 
     def _give_up_if_all_agree(self) -> None:
         """Give up if every server has reported that no leader is possible."""
-        everybody = len(self._roster.servers)
-        if (
-            len(self._roster.with_condition_since(self._since_us)) == everybody
-            and self._needs_administrator()
-        ):
+        reporters = self._roster.with_condition_since(self._since_us)
+        have_all_reported = len(reporters) == len(self._roster.servers)
+        if have_all_reported and self._needs_administrator():
             self._give_up()
 
     def _needs_administrator(self) -> bool:
@@ -380,15 +381,17 @@ class LeaderSearch:
                 del self._asked[number]
 
         # Only an answer brings the next round forward, so overloaded servers get no early rounds.
-        if self._is_round_unanswered and (pause_us := self._pause_us(now_us)) < PAUSE_US_MAXIMUM:
-            self._restart_after(pause_us, now_us)
+        if self._is_round_unanswered:
+            pause_us = self._pause_us(now_us)
+            if pause_us < PAUSE_US_MAXIMUM:
+                self._restart_after(pause_us, now_us)
 
         was_open = server.is_open
         is_other_process = self._roster.handle_hello(server, source, answer)
         claims_to_lead = answer.leader.name and answer.leader.name == source.identity.name
         # An empty server is never the leader, even if the leader has the same name.
         if claims_to_lead and source.cluster is not None:
-            self._claimed(server, is_other_process or not was_open)
+            self._claimed(server, is_news=is_other_process or not was_open)
             return
 
         if server is self.leader:

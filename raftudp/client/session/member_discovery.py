@@ -60,9 +60,12 @@ class MemberDiscovery:
         fewer than `ENOUGH_SERVERS` servers, or has ever had a leader that it was not given.
         """
         leader = self._requests.search.leader
-        given = (known.address for known in self._roster.servers.values() if known.configured)
-        if leader is not None and not any(is_same_server(at, leader.address) for at in given):
-            self._is_needed = True
+        if leader is not None:
+            given = (known.address for known in self._roster.servers.values() if known.configured)
+            was_given = any(is_same_server(address, leader.address) for address in given)
+            if not was_given:
+                self._is_needed = True
+
         if self._is_needed:
             self._end()
             self._is_due = True
@@ -79,9 +82,9 @@ class MemberDiscovery:
             and server.changed_us is not None
             and now_us - server.changed_us >= ELECTION_US
         )
-        if (not is_named and self._name_tries < TRIES_MAXIMUM) or (
-            is_outage and now_us >= self._outage_due_us
-        ):
+        is_due_for_names = not is_named and self._name_tries < TRIES_MAXIMUM
+        is_due_for_outage = is_outage and now_us >= self._outage_due_us
+        if is_due_for_names or is_due_for_outage:
             self._outage_due_us = now_us + OUTAGE_ASK_US
             self._names_wanted_from = server
 
@@ -116,8 +119,13 @@ class MemberDiscovery:
             self._name_tries += 1
             self._requests.send_once(self._names_wanted_from.address, Status, now_us)
             self._names_wanted_from = None
-        if not self._is_due or (leader := self._requests.search.open_leader) is None:
+
+        if not self._is_due:
             return
+        leader = self._requests.search.open_leader
+        if leader is None:
+            return
+
         self._is_due = False
         self._tries += 1
         self._requests.send_once(leader.address, Status, now_us)

@@ -138,7 +138,8 @@ class StaleRead:
         """Build the error for a stale read whose answers were all older than data that the client
         has already seen.
         """
-        names = ", ".join(sorted({server.name or server.address for server in self.behind}))
+        replicas = {server.name or server.address for server in self.behind}
+        names = ", ".join(sorted(replicas))
         return NoAnswer(
             f"no answer: the replicas that answered ({names}) are behind what this client has"
             f" already seen. Start or reconnect the others; `raftudp why` names them. {OLDER_DATA}",

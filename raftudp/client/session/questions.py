@@ -67,10 +67,9 @@ def _is_from_wrong_replica(answer: StatusAnswer, address: str) -> bool:
     members = answer.membership.members
     if not members:
         return answer.leader.address == address and answer.leader.name != answer.name
-    return any(
-        member.name != answer.name and is_same_replica(address, None, member, members)
-        for member in members
-    )
+
+    others = (member for member in members if member.name != answer.name)
+    return any(is_same_replica(address, None, member, members) for member in others)
 
 
 class PendingQuestion(PendingRequest):
@@ -128,9 +127,11 @@ class PendingQuestion(PendingRequest):
         complete it.
         """
         timer = self.response_timer
-        server = server or (timer.server if timer else None)
+        if server is None and timer is not None:
+            server = timer.server
         if self._stale_read is None or self._stale_read.admit(server, revision):
             return False
+
         if timer is not None and timer.server is server:
             self.stop_waiting()
             self.enqueue()
@@ -149,7 +150,8 @@ class PendingQuestion(PendingRequest):
         if server is None:
             return
 
-        send_questions([self], server, self._message_for(server, now_us), now_us)
+        message = self._message_for(server, now_us)
+        send_questions([self], server, message, now_us)
 
     @property
     def may_be_confirmed(self) -> bool:
@@ -197,7 +199,8 @@ class PendingQuestion(PendingRequest):
                 self.finish(Executed(receipt, pages, receipt.revision, request_id=""))
         elif isinstance(answer, BackupBlock):  # only this server has the next block
             server = roster.server_of(source)
-            self.finish(Fetched(server.address if server else source.server, answer))
+            sender = server.address if server else source.server
+            self.finish(Fetched(sender, answer))
         else:
             self.finish(answer)
 
@@ -236,9 +239,11 @@ class PendingQuestion(PendingRequest):
             self.finish(BackupGone(TEXTS[reason]))
         elif reason is RefusalReason.NO_MACHINE:
             member = server.name or server.address
-            self.finish(NotDone(f"not done: {refusal_text(server, reason, member)}"))
+            text = refusal_text(server, reason, member)
+            self.finish(NotDone(f"not done: {text}"))
         elif reason in PERMANENT or self.directed_to is not None:
-            self.finish(refused_for_good(refusal_text(server, reason), reason))
+            text = refusal_text(server, reason)
+            self.finish(refused_for_good(text, reason))
         else:
             roster.went_unanswered(server)  # so that another server is chosen
             self._pause(now_us)
@@ -282,6 +287,7 @@ def send_questions(
     """Send questions in one message, and wait for their answers."""
     first = questions[0]
     requests = first.requests
+
     sent = message
     beside: Sequence[Addressed] = ()
     if first.may_be_confirmed:
@@ -368,8 +374,10 @@ class PendingGet(PendingQuestion):
             self.requests.search.confirm(server)
         elif self._reject_if_old(server, applied_index):
             return
+
         if is_first and len(result.value or b"") < BODY_BYTES_MINIMUM:
-            if (timer := self.response_timer) is not None and timer.server is server:
+            timer = self.response_timer
+            if timer is not None and timer.server is server:
                 self.requests.response_timers.answered(timer.server, self.asked_us)
         self.finish(found(self.key, result, applied_index, has_ttl))
 
@@ -406,6 +414,7 @@ class GetBatches:
             budget = self._transport.body_bytes(server.address) - READ_OVERHEAD_BYTES
             batch: list[PendingGet] = []
             batch_bytes = 0
+
             for get in gets:
                 size = GET_OVERHEAD_BYTES + len(get.key)
                 if batch_bytes + size > budget or len(batch) == COMMANDS_PER_REQUEST_MAXIMUM:
@@ -415,9 +424,11 @@ class GetBatches:
                 batch.append(get)
                 batch_bytes += size
             self._send(server, stale, batch, now_us)
+
         self.gets.clear()
 
     def _send(self, server: KnownServer, stale: bool, batch: list[PendingGet], now_us: int) -> None:
         if batch:
-            read = Read(stale, tuple([GetRequest(get.number, get.key) for get in batch]))
+            requests = [GetRequest(get.number, get.key) for get in batch]
+            read = Read(stale, tuple(requests))
             send_questions(batch, server, read, now_us)

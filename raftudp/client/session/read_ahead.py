@@ -77,10 +77,12 @@ class ReadAhead:
         """
         assert request.watch is not None
         self.asked[handle] = request
+
         paused = self._paused.pop(ref(request.watch), None)
         if paused is None:
             return None
         self._stop(paused)
+
         if not isinstance(request, ReadChanges) or paused.revision == request.after:
             return None
         if (request.cluster, request.after) != (paused.request.cluster, paused.request.after):
@@ -113,7 +115,8 @@ class ReadAhead:
 
         if earlier := self._paused.get(ref(asked.watch)):
             self._stop(earlier)
-        self._paused[ref(asked.watch)] = _Paused(following._replace(is_one_key=asked.is_one_key))
+        following = following._replace(is_one_key=asked.is_one_key)
+        self._paused[ref(asked.watch)] = _Paused(following)
         return True
 
     def _add(self, paused: _Paused, value: Value | ClientError) -> None:
@@ -140,17 +143,20 @@ class ReadAhead:
                     request = paused.request._replace(after=paused.revision)
                     paused.handle = self._start(request, now_us, now_us + TIMEOUT_US)
                     self.asked[paused.handle] = paused
+
         if self._paused and self._timer is None:
             self._timer = self._timers.schedule(now_us + CHECK_US, self._check)
 
     def _check(self, _now_us: int) -> None:
         self._timer = None
         self._size_bytes = 0
+
         for reference, paused in list(self._paused.items()):
             watch = reference()
             if watch is None or watch.is_closed:
                 self._stop(self._paused.pop(reference))
                 continue
+
             self._size_bytes += paused.size_bytes
             if not paused.is_new:
                 self._due.append(paused)

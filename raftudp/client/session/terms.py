@@ -67,8 +67,10 @@ class Terms:
         # Only terms that had a leader count: a candidate may be ahead of a working cluster.
         if not self.is_followed or status.cluster is None:
             return
-        led = status.term if status.leader.name else status.last_log_term
-        term = rising_term(status.cluster, led)
+
+        term_with_leader = status.term if status.leader.name else status.last_log_term
+        term = rising_term(status.cluster, term_with_leader)
+
         cluster_id = status.cluster.cluster_id
         if term >= self.latest.get(cluster_id, 0):
             self.latest[cluster_id] = term

@@ -164,11 +164,13 @@ class RequestWindow[T]:
         if request not in self.sent:
             self._remove_waiting(request)
             return
+
         self.sent.remove(request)
         if self._repetitions:
             self._repetitions.pop(request, None)
         elif is_answered and self._waiting and self._size < self._size_maximum:
             self._size += SLOW_GROWTH if self._is_overloaded else 1
+
         if is_answered and self._credits < CREDITS_MAXIMUM:
             self._credits += CREDITS_PER_ANSWER
 
@@ -233,9 +235,11 @@ class RequestWindow[T]:
         passed_over = self._passed_over
         is_overloaded = self._is_overloaded
         if is_overloaded:
-            while waiting and now_us - next(iter(waiting.values())) > self._wait_us_maximum:
-                request, submitted_us = waiting.popitem(last=False)
-                passed_over[request] = submitted_us
+            while waiting:
+                request, submitted_us = next(iter(waiting.items()))
+                if now_us - submitted_us <= self._wait_us_maximum:
+                    break
+                passed_over[request] = waiting.pop(request)
             if not waiting:
                 return passed_over.popitem()[0]
 
@@ -243,7 +247,8 @@ class RequestWindow[T]:
         waited_us = now_us - next(iter(oldest.values()))
         if waited_us >= BACKLOG_US and waiting:
             self._is_turn_of_newest = not self._is_turn_of_newest
-            is_new = now_us - next(reversed(waiting.values())) < waited_us // 2
+            newest_submitted_us = next(reversed(waiting.values()))
+            is_new = now_us - newest_submitted_us < waited_us // 2
             if self._is_turn_of_newest and is_new:
                 return waiting.popitem()[0]
         return oldest.popitem(last=False)[0]
