@@ -294,7 +294,8 @@ class AsyncState:
             str(question.server): self._outcomes[self.begin(question, timeout_s)]
             for question, timeout_s in questions
         }
-        return dict(zip(asked, await asyncio.gather(*asked.values()), strict=True))
+        outcomes = await asyncio.gather(*asked.values())
+        return dict(zip(asked, outcomes, strict=True))
 
     async def result_of(self, operation: ClientOperation, timeout_s: float) -> Value | ClientError:
         if (scope := CURRENT_SCOPE.get()) is not None:
@@ -331,7 +332,8 @@ class AsyncState:
         The callback `receive` gets the outcome. It is called from within the session's loop, so it
         must not raise an exception or use the client.
         """
-        return partial(self._withdraw, self.begin(operation, timeout_s, receive), receive)
+        handle = self.begin(operation, timeout_s, receive)
+        return partial(self._withdraw, handle, receive)
 
     def _withdraw(self, handle: int, receive: ResultReceiver) -> None:
         if self.receivers.get(handle) is receive:  # otherwise it has ended
@@ -423,7 +425,8 @@ class AsyncState:
             self._next_turn = None
 
         try:
-            self._complete(self.link.turn() if receives else self.link.send_submitted())
+            completions = self.link.turn() if receives else self.link.send_submitted()
+            self._complete(completions)
             self._set_timer()
         except Exception as error:
             self.fail(calls.failure_of(error))
@@ -449,11 +452,13 @@ class AsyncState:
         wait_s = self.link.wait_s()
         if wait_s is None:
             return
+
         due_us = monotonic_us() + int(wait_s * 1_000_000)
         if self._timer is not None:
             if self._timer_due_us <= due_us:
                 return  # the earlier timer sets a new one
             self._timer.cancel()
+
         self._timer_due_us = due_us
         self._timer = self.loop.call_later(max(wait_s, TIMER_S_MINIMUM), self._timer_ended)
 

@@ -59,7 +59,9 @@ async def count(
     """
     check_limits(ListKeys(prefix))
     entries = 0 if revision else None  # like a later page, which a compaction does not stop
-    read = ReadRange(GetRange(*range_after(prefix, None), 0), revision, entries)
+    start, end = range_after(prefix, None)
+    read = ReadRange(GetRange(start, end, limit=0), revision, entries)
+
     found = await calls.run(state, read, RangeKeys, timeout)
     if found.failure:
         raise error_of(found.failure)
@@ -89,13 +91,17 @@ async def increment(
     timeout_s = calls.call_timeout(timeout, state.timeout_s)
     is_overridden = overrides_any(client, _USED_METHODS)
     if state.own_locks.present_keys and not is_overridden:
-        if (number := await _in_block(state, key, by, timeout_s)) is not None:
+        number = await _in_block(state, key, by, timeout_s)
+        if number is not None:
             return number
 
     scope = ChangeScope(state)  # one for the command and the loop, which is its retry
     if abs(by) <= COUNTER_MAXIMUM and not is_overridden:
-        command = Increment(calls.in_bytes(key), by, new_lease_id() if ttl_ms else 0, ttl_ms)
-        if (number := await scope.run(_by_command, state, command, timeout_s)) is not None:
+        name = calls.in_bytes(key)
+        lease = new_lease_id() if ttl_ms else 0
+        command = Increment(name, by, lease, ttl_ms)
+        number = await scope.run(_by_command, state, command, timeout_s)
+        if number is not None:
             return number
 
     timeout_s -= state.waits.now_s() - began_s
@@ -114,6 +120,7 @@ async def _in_block(state: ClientState, key: str | bytes, by: int, timeout_s: fl
     own = SharedIncrement(by)
     carried: list[SharedIncrement] = []
     attempt = partial(_attempt_in_block, present, key, own, carried)
+
     refusal = None
     try:
         present.increments.add(own)
@@ -221,7 +228,8 @@ async def _attempt(
     lease = new_lease_id()
     await state.keyspace.execute(GrantLease(lease, lease_ms), call.begin_request())
     try:
-        if await awaited(write(lease=lease, timeout=call.begin_request())):
+        swapped = await awaited(write(lease=lease, timeout=call.begin_request()))
+        if swapped:
             return number
     except LeaseNotFound:  # it has expired already
         return CONFLICT
@@ -255,7 +263,9 @@ async def _new_lease_ms(
         return 0
     if not ttl_ms and found.level < FIXED_EXPIRY:
         return 0  # the command restarts the time too
-    return max((found.left_us - LEASE_MARGIN_US) // 1_000, TTL_MS_MINIMUM)
+
+    left_ms = (found.left_us - LEASE_MARGIN_US) // 1_000
+    return max(left_ms, TTL_MS_MINIMUM)
 
 
 def _ttl_needed(key: bytes) -> TtlNeeded:

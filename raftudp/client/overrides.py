@@ -40,11 +40,14 @@ async def call_override[T](
     `default` if the method does not accept the arguments, or `fits(result)` is false.
     """
     name = default.__name__
+    this_call = (id(client), name)
     running = _RUNNING.get()
-    if (id(client), name) not in running:
-        _RUNNING.set((*running, (id(client), name)))
+
+    if this_call not in running:
+        _RUNNING.set((*running, this_call))
         try:
-            if _takes(method := getattr(client, name), arguments, options):
+            method = getattr(client, name)
+            if _takes(method, arguments, options):
                 result = method(*arguments, **options)
                 if inspect.isawaitable(result):
                     result = await result

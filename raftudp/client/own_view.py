@@ -34,14 +34,18 @@ async def view_of(state: ClientState) -> ClientView:
     and IP address of the configured servers and of the members that they name.
     """
     read = await state.result_of(Get(ANY_KEY), READ_TIMEOUT_S)
+    read_error = read if isinstance(read, ClientError) else None
+
     directory = Directory(state.directory.servers)
     outcomes: dict[str, Value | ClientError] = {}
     while questions := [one for one, _ in directory.questions(outcomes, STATUS_TIMEOUT_S)]:
         results = await state.results_of(questions, STATUS_TIMEOUT_S)
         outcomes |= zip((str(one.server) for one in questions), results, strict=True)
         directory.learn(outcomes)
-    servers = await state.waits.run_slow(lambda: _located(directory.report(outcomes)))
-    return ClientView(servers, read if isinstance(read, ClientError) else None, is_in_pod())
+
+    reports = directory.report(outcomes)
+    servers = await state.waits.run_slow(lambda: _located(reports))
+    return ClientView(servers, read_error, is_in_pod())
 
 
 def _located(reports: Sequence[ServerReport]) -> list[SeenServer]:
@@ -52,7 +56,7 @@ def _located(reports: Sequence[ServerReport]) -> list[SeenServer]:
     deadline_s = monotonic_s() + DNS_TIMEOUT_S
     addresses = ServerAddresses(look_up_for(socket.AF_INET6), news.set)
     for report in reports:
-        addresses.address_of(report.server, 0)
+        addresses.address_of(report.server, now_us=0)
 
     while any(addresses.resolution_problem(one.server) == NOT_ANSWERED for one in reports):
         if not news.wait(deadline_s - monotonic_s()):

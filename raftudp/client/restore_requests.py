@@ -37,9 +37,8 @@ class RestoreRequests:
         """Open a new cluster for a restore only. It refuses reads and writes until the restore
         ends.
         """
-        return run_blocking(
-            run, self._state, Administer(None, OpenForRestore(cluster)), Administered, timeout
-        )
+        request = Administer(server=None, action=OpenForRestore(cluster))
+        return run_blocking(run, self._state, request, Administered, timeout)
 
     def pending(self, *, timeout: float) -> RestoreAnswer:
         """Ask the leader for the options of the pending restore; `restore_id` is 0 if there is
@@ -61,11 +60,14 @@ class RestoreRequests:
         state = self._state
         unsent = iter(blocks)
         under_way: deque[tuple[RestoreBlock, Callable[[], Value | ClientError]]] = deque()
+
         while True:
             for block in islice(unsent, BLOCKS_AT_A_TIME - len(under_way)):
                 begun = state.begin(block, timeout)
-                under_way.append((block, partial(state.thread.wait, block, timeout, begun)))
+                wait = partial(state.thread.wait, block, timeout, begun)
+                under_way.append((block, wait))
             if not under_way:
                 return
-            oldest, wait = under_way.popleft()
-            yield oldest, value_or_raise(wait(), RestoreResult)
+
+            oldest, wait_for_oldest = under_way.popleft()
+            yield oldest, value_or_raise(wait_for_oldest(), RestoreResult)

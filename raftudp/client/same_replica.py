@@ -34,11 +34,10 @@ def is_same_replica(
     `name` is that of the replica at `address`. With None, only the addresses decide. `members` is
     empty while the member list is unknown.
     """
-    return address == member.address or (
-        name in (None, member.name)
-        and is_same_server(address, member.address)
-        and not any(
-            other.name != member.name and is_same_server(address, other.address)
-            for other in members
-        )
-    )
+    if address == member.address:
+        return True
+    if name not in (None, member.name) or not is_same_server(address, member.address):
+        return False
+
+    others = (other for other in members if other.name != member.name)
+    return not any(is_same_server(address, other.address) for other in others)

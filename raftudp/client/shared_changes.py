@@ -17,8 +17,11 @@ class SharedChanges(tuple[KeyChange, ...]):
 
     def convert(self, number: int) -> Change:
         """Convert the change at index `number` to a `Change`, and cache it in `converted`."""
-        more = number + 1 < len(self) and self[number + 1].revision == self[number].revision
-        change = self.converted[number] = as_change(self[number], more=more)
+        stored = self[number]
+        has_next = number + 1 < len(self)
+        more = has_next and self[number + 1].revision == stored.revision
+
+        change = self.converted[number] = as_change(stored, more=more)
         return change
 
 

@@ -42,6 +42,7 @@ class Slots:
         """Wait for a slot."""
         if self.acquire_now():
             return
+
         turn = asyncio.get_running_loop().create_future()
         self._waiting[turn] = None
         try:

@@ -60,8 +60,12 @@ class FollowedUp:
 
         # If the client is closed, or the new run has ended too, the user's call reports that.
         with self._lock.get(), suppress(RaftudpError):
-            if self._is_switching or (found := up_at(self.connection.servers)) is None:
+            if self._is_switching:
                 return
+            found = up_at(self.connection.servers)
+            if found is None:
+                return
+
             if not self.is_used(found) and self.is_successor(found):
                 self._is_switching = True
                 try:

@@ -43,13 +43,19 @@ def listening_at(ips: Mapping[str, Iterable[str]]) -> dict[str, bool]:
                 with suppress(ValueError, OSError):
                     family = socket.AF_INET6 if ":" in ip else socket.AF_INET
                     probe = stack.enter_context(socket.socket(family, socket.SOCK_DGRAM))
-                    probe.connect((ip, int(server.rpartition(":")[2])))
+                    _, _, port = server.rpartition(":")
+                    probe.connect((ip, int(port)))
                     probe.send(b"")
+
                     asked[probe.fileno()] = server, ip, probe
                     selector.register(probe, selectors.EVENT_READ)
 
-        deadline = monotonic_s() + WAIT_S
-        while asked and (remaining_s := deadline - monotonic_s()) > 0:
+        deadline_s = monotonic_s() + WAIT_S
+        while asked:
+            remaining_s = deadline_s - monotonic_s()
+            if remaining_s <= 0:
+                break
+
             for key, _ in selector.select(remaining_s):
                 selector.unregister(key.fd)
                 server, _, probe = asked.pop(key.fd)

@@ -61,7 +61,9 @@ def forced_connection() -> ConnectionSettings | None:
     """Return the connection settings of the shared test cluster if new clients must use it, and
     otherwise None.
     """
-    return runs[-1].connection() if runs and runs[-1].is_for_new_clients else None
+    if runs and runs[-1].is_for_new_clients:
+        return runs[-1].connection()
+    return None
 
 
 def own_servers() -> str | None:
@@ -102,22 +104,28 @@ class FollowedRun:
             self._require_test_cluster()
             used_without_plugin.add(self._connection.servers)
             return
-        if self._seen == (now := (runs[-1], runs[-1].tests)):
+
+        run = runs[-1]
+        current_test = (run, run.tests)
+        if self._seen == current_test:
             self._require_test_cluster()
             return
 
         with self._lock.get():
             if self._is_switching:
                 return
-            if (shared := now[0].connection()) != self._connection:
+
+            shared = run.connection()
+            if shared != self._connection:
                 self._is_switching = True
                 try:
                     switch(shared)
                 finally:
                     self._is_switching = False
+
             self._connection = shared
             self._refuses_requests = False
-            self._seen = now
+            self._seen = current_test
 
     def _require_test_cluster(self) -> None:
         if self._refuses_requests:

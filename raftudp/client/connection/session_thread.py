@@ -228,7 +228,9 @@ class SessionThread:
         self._require_open(operation)
         outcome = _Callback(receive)
         time_us = monotonic_us()
-        handle = self.link.submit(operation, time_us, time_us + int(timeout_s * 1_000_000))
+        deadline_us = time_us + int(timeout_s * 1_000_000)
+
+        handle = self.link.submit(operation, time_us, deadline_us)
         self._outcomes[handle] = outcome
         self._has_unsent = True
         return partial(self.interrupt, outcome)
@@ -257,12 +259,14 @@ class SessionThread:
         time_us = monotonic_us()
         while submissions:
             operation, deadline_us, outcome = submissions[0]
-            self._outcomes[self.link.submit(operation, time_us, deadline_us)] = outcome
+            handle = self.link.submit(operation, time_us, deadline_us)
+            self._outcomes[handle] = outcome
             submissions.popleft()
 
         if interrupted_count:
             interrupted = {self._interrupted.popleft() for _ in range(interrupted_count)}
-            for handle in [handle for handle, one in self._outcomes.items() if one in interrupted]:
+            handles = [handle for handle, one in self._outcomes.items() if one in interrupted]
+            for handle in handles:
                 self.link.session.cancel(handle)
 
     # -- from other threads -----------------------------------------------------------------------
@@ -275,7 +279,9 @@ class SessionThread:
         self.require_thread(operation)
         deadline_us = monotonic_us() + int(timeout_s * 1_000_000)
         try:
-            if self._enqueue(make(_Submission, (operation, deadline_us, outcome))):
+            submission = make(_Submission, (operation, deadline_us, outcome))
+            must_wake = self._enqueue(submission)
+            if must_wake:
                 self.wake()
         except BaseException:
             self.wake()  # it may have been interrupted just before that
@@ -364,7 +370,7 @@ class SessionThread:
 
         self.wake()
         try:
-            error = self._take_while_running(renewal.done, 0)
+            error = self._take_while_running(renewal.done, timeout_s=0)
         except Empty:
             error = ClientError(f"the client will begin anew later: {STANDS_STILL}")
         if error is not None:

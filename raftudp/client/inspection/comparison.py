@@ -77,11 +77,11 @@ class ComparisonProgress:
             raise NoAnswer("no server that has data answers; 'why' shows the reason", "silent")
 
         cluster = max(statuses, key=lambda status: status.term).cluster
-        self._errors = {
-            report.server: error
-            for report in self._reports
-            if (error := _obstacle(report, cluster)) is not None
-        }
+        self._errors: dict[str, str] = {}
+        for report in self._reports:
+            error = _obstacle(report, cluster)
+            if error is not None:
+                self._errors[report.server] = error
 
         self._index = max(status.commit_index for status in statuses if status.cluster == cluster)
         self._lead = 0
@@ -172,9 +172,10 @@ class ComparisonProgress:
         name = report.name or report.server
         error = self._errors.get(report.server)
         if error is not None:
-            return ServerDigest(name, report.server, None, None, error)
+            return ServerDigest(name, report.server, digest=None, keys=None, error=error)
+
         answer = self._answers[report.server]
-        return ServerDigest(name, report.server, answer.digest.hex(), answer.keys_count, None)
+        return ServerDigest(name, report.server, answer.digest.hex(), answer.keys_count, error=None)
 
 
 def _different(servers: Sequence[ServerDigest]) -> tuple[str, ...]:

@@ -54,13 +54,17 @@ class Directory:
         """Return the next status requests with their timeouts: to the configured servers if `asked`
         is empty, and otherwise to the known servers that are not in `asked`.
         """
-        less_s = min(timeout_s, SILENT_TIMEOUT_S)
         known = [*self._addresses.values(), *sorted(self._former - self._silent)]
-        return [
-            (Question(Status(0), server), less_s if server in self._silent else timeout_s)
-            for server in dict.fromkeys(known if asked else self.servers)
-            if server not in asked
-        ]
+        servers = known if asked else self.servers
+        unasked = [server for server in dict.fromkeys(servers) if server not in asked]
+        silent_timeout_s = min(timeout_s, SILENT_TIMEOUT_S)
+
+        questions: TimedQuestions = []
+        for server in unasked:
+            question = Question(Status(0), server)
+            wait_s = silent_timeout_s if server in self._silent else timeout_s
+            questions.append((question, wait_s))
+        return questions
 
     def members_of_ready(self, outcomes: Mapping[str, Value | ClientError]) -> set[str]:
         """The addresses of the members of each configured server that is ready in `outcomes`."""
@@ -208,11 +212,14 @@ class Directory:
         if self._addresses:
             known = ", ".join(sorted(self._addresses))
             raise InvalidRequest(f"there is no server {server!r}. Known servers: {known}")
+
         text = (
             f"the address of {server!r} is not known, because no server answered (asked"
             f" {', '.join(self.servers)}); {SILENT_ADVICE}"
         )
-        raise NotDone(f"not done: {text}") if is_change else NoAnswer(text, "silent")
+        if is_change:
+            raise NotDone(f"not done: {text}")
+        raise NoAnswer(text, "silent")
 
     def report(self, outcomes: Mapping[str, Value | ClientError]) -> list[ServerReport]:
         """One report for each replica, ordered by name. Silent addresses that belong to no known
@@ -238,9 +245,7 @@ class Directory:
                 text = HINT_WRONG_REPLICA.format(address=server, other=outcome.name)
                 reports.append(failure_report(server, name, text, Cause.NO_ANSWER))
 
-        return sorted(
-            reports, key=lambda report: (report.name is None, numbers_in_order(report.name or ""))
-        )
+        return sorted(reports, key=_by_name_with_unnamed_last)
 
     def _is_further_address(self, server: str, outcomes: Mapping[str, Value | ClientError]) -> bool:
         """Whether the silent address `server` belongs to a replica that is listed at another one:
@@ -249,24 +254,33 @@ class Directory:
         """
         if self.name_of(server) is not None:
             return False
-        if server in self._former:
+        if server in self._former or self._member_at(server) is not None:
             return True
 
-        return self._member_at(server) is not None or any(
-            other in _aliases_in(outcomes[server]) or server in _aliases_in(outcome)
-            for other, outcome in outcomes.items()
-            if self.name_of(other) is not None
-        )
+        own_aliases = _aliases_in(outcomes[server])
+        for other, outcome in outcomes.items():
+            is_alias = other in own_aliases or server in _aliases_in(outcome)
+            if is_alias and self.name_of(other) is not None:
+                return True
+        return False
 
     def _member_at(self, server: str) -> str | None:
         """The name of the member to which `server` should lead, whichever replica answers there."""
         members = self._members
-        return next((m.name for m in members if is_same_replica(server, None, m, members)), None)
+        for member in members:
+            if is_same_replica(server, None, member, members):
+                return member.name
+        return None
 
 
 def address_of_sender(report: ServerReport) -> ReplicaAddress:
     """The address for further requests to the replica that answered in `report`."""
-    return ReplicaAddress(report.server, report.answer.name if report.answer else None)
+    name = report.answer.name if report.answer else None
+    return ReplicaAddress(report.server, name)
+
+
+def _by_name_with_unnamed_last(report: ServerReport) -> tuple[bool, tuple[str, int, str]]:
+    return report.name is None, numbers_in_order(report.name or "")
 
 
 def _foreign_error(address: str) -> NoAnswer:

@@ -49,7 +49,8 @@ async def investigate(
     while True:
         has_waited = monotonic_s() >= deadline
         evidence = replace(await awaited(ask()), has_waited=has_waited)
-        if (found := diagnose_cluster(evidence)).cause != Cause.ELECTION:
+        found = diagnose_cluster(evidence)
+        if found.cause != Cause.ELECTION:
             return evidence, found
         await awaited(sleep(PAUSE_S))
 
@@ -95,19 +96,21 @@ def completed(evidence: Evidence) -> Evidence:
         evidence = replace(evidence, is_beside_up=True)
 
     if evidence.is_open and not evidence.silent:
-        is_settled = evidence.all_report(READY) and all(
-            answer.uptime_s >= RECENT_RESTART_S for answer in evidence.answers.values()
-        )
-        return evidence if is_settled else _with_pods(evidence)
+        has_restart = any(one.uptime_s < RECENT_RESTART_S for one in evidence.answers.values())
+        if evidence.all_report(READY) and not has_restart:
+            return evidence
+        return _with_pods(evidence)
 
     if evidence.processes is None:
         silent = [report.server for report in evidence.reports if report.answer is None]
         evidence = replace(evidence, listening=listening(silent))
+
     if place is not None and not (evidence.is_open and namespace_of(place)):  # it may take long
         try:
             evidence = replace(evidence, marker=marker_at(place).read())
         except (ConfigurationError, FoundingError) as error:
             evidence = replace(evidence, marker_problem=str(error))
+
     if evidence.marker is None and evidence.processes is None:
         unused = unused_marker(place, evidence.places.key_file)
         evidence = replace(evidence, unused_marker=unused)
@@ -116,9 +119,14 @@ def completed(evidence: Evidence) -> Evidence:
 
 def _with_pods(evidence: Evidence) -> Evidence:
     namespace = namespace_of(evidence.places.marker)
-    if namespace and (api := KubernetesApi.of_this_pod(timeout_s=PODS_TIMEOUT_S)):
-        with suppress(KubernetesError):  # this pod may lack the right to ask
-            evidence = replace(evidence, pods=stuck_pods(api, namespace, evidence.addresses))
-            if names := without_pods(api, namespace, evidence.silent):
-                evidence = with_missing_pods(evidence, names)
+    if not namespace:
+        return evidence
+    api = KubernetesApi.of_this_pod(timeout_s=PODS_TIMEOUT_S)
+    if api is None:
+        return evidence
+
+    with suppress(KubernetesError):  # this pod may lack the right to ask
+        evidence = replace(evidence, pods=stuck_pods(api, namespace, evidence.addresses))
+        if names := without_pods(api, namespace, evidence.silent):
+            evidence = with_missing_pods(evidence, names)
     return evidence

@@ -63,9 +63,12 @@ def lease_text(lease: int) -> str:
 def parse_lease(text: str) -> int:
     """The inverse of `lease_text`. Leading zeros can be left out. Raises ValueError."""
     digits = text.removeprefix("-")
-    if 0 < len(digits) <= 16 and not digits.strip("0123456789abcdefABCDEF"):
-        if (lease := int(text, 16)) and -(2**63) <= lease < 2**63:
+    is_hexadecimal = not digits.strip("0123456789abcdefABCDEF")
+    if is_hexadecimal and 0 < len(digits) <= 16:
+        lease = int(text, 16)
+        if lease != 0 and -(2**63) <= lease < 2**63:
             return lease
+
     raise ValueError(
         f"'{text}' is not the ID of a lease, which is a hexadecimal number such as 694d77aa9e38260f"
     )

@@ -18,21 +18,22 @@ def feature_level_of(
     measured = {server: measurements_of(told) for server, told in diagnoses.items()}
 
     levels = [measured[server].level for server in with_log if server in measured]
+    current = max((level for level in levels if level is not None), default=None)
+
     newest = _newest_level(measured.values())
     outdated = [names[server] for server, one in measured.items() if one.is_outdated(newest)]
-    return FeatureLevel(
-        max((level for level in levels if level is not None), default=None),
-        newest,
-        tuple(sorted(outdated)),
-        tuple(sorted(name for server, name in names.items() if server not in diagnoses)),
-    )
+    silent = [name for server, name in names.items() if server not in diagnoses]
+    return FeatureLevel(current, newest, tuple(sorted(outdated)), tuple(sorted(silent)))
 
 
 def _newest_level(servers: Collection[Measurements]) -> int:
     """The highest level that this version and at least one server support. So a program that is
     upgraded before the replicas gets the same results as before.
     """
+    if not servers:
+        return LEVEL_SUPPORTED
+
     level = LEVEL_SUPPORTED
-    while level > FLOOR and servers and all(one.is_outdated(level) for one in servers):
+    while level > FLOOR and all(one.is_outdated(level) for one in servers):
         level -= 1
     return level

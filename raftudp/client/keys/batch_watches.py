@@ -33,9 +33,11 @@ class PrefixWatch:
 
         Raises ChangesLost. After other errors it can be called again.
         """
-        request = self._progress.next_request(self._keyspace.timeout_s if wait else 0)
+        wait_s = self._keyspace.timeout_s if wait else 0
+        request = self._progress.next_request(wait_s)
         if prefers_leader and isinstance(request, ReadChanges):
             request = request._replace(prefers_leader=True)
+
         changes = await calls.run(self._keyspace, request, Changes, None)
         self._progress.advance(changes)
         return changes
@@ -55,6 +57,7 @@ class RangeWatch:
         keyspace = self._keyspace
         progress = self._progress
         timeout_s = call_timeout(timeout, keyspace.timeout_s)
+        wait_s = timeout_s if wait else 0
 
         while True:
             cluster = keyspace.cluster()
@@ -63,8 +66,9 @@ class RangeWatch:
                 continue
 
             progress.continue_in(cluster)
-            request = progress.next_request(timeout_s if wait else 0)
+            request = progress.next_request(wait_s)
             answer = await keyspace.result_of(request, timeout_s)
+
             if isinstance(answer, wire.EventsAnswer):  # the session returns it only for a failure
                 raise error_of(answer.failure, answer.revision)
             if isinstance(answer, ChangesLost):

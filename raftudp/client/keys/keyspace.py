@@ -178,7 +178,7 @@ class Keyspace:
         is_plain = not stale and wanted == Range(key, limit=wanted.limit)  # one key fits any limit
         if is_plain and 0 < len(key) <= KEY_BYTES_MAXIMUM and USER_KEYS.shows(key):
             # A get tells the same. Gets share datagrams, and cost much less.
-            return Get(key, False)
+            return Get(key, stale=False)
         return ReadRange(ranges.fetch_of(wanted), max(wanted.revision, 0), stale=stale)
 
     def range_result(self, wanted: Range, outcome: Value | ClientError) -> RangeResult:
@@ -188,6 +188,7 @@ class Keyspace:
         if isinstance(outcome, Found):
             items = () if outcome.item is None else (_key_value(outcome.item),)
             return RangeResult(outcome.applied_index, items, False, len(items))
+
         found = value_or_raise(outcome, RangeKeys)
         if found.failure:
             raise error_of(found.failure)
@@ -211,14 +212,18 @@ class Keyspace:
         be read at the same revision, or the read is stale, the whole range is read again.
         """
         found, page, cluster = first
-        if not sink.add(page) or (rest := ranges.rest_of(read.fetch, page)) is None:
+        wants_more = sink.add(page)
+        rest = ranges.rest_of(read.fetch, page)
+        if not wants_more or rest is None:
             return found
+
         if not read.stale:  # otherwise another replica may answer, which is behind
             with suppress(Compacted, FutureRevision):
-                rest_read = ReadRange(rest, found.revision, 0)
+                rest_read = ReadRange(rest, found.revision, entries=0)
                 await self.read_into(ranges.AfterFirstPage(sink, page), rest_read)
                 if self.cluster() == cluster:
                     return found
+
         sink.begin()
         return await self.read_into(sink, read)
 
@@ -285,7 +290,8 @@ class Keyspace:
 
     async def delete(self, wanted: DeleteRange, *, timeout: float | None = None) -> StepResult:
         """Delete a range, with one command."""
-        return (await self.txn(Txn((), (wanted,)), timeout=timeout)).steps[0]
+        result = await self.txn(Txn(success=(wanted,)), timeout=timeout)
+        return result.steps[0]
 
     async def txn(
         self,
@@ -337,8 +343,10 @@ class Keyspace:
             if is_retry or executed is None:
                 executed = await self._execute(txn, within, stale and not is_retry, timeout)
             receipt, first_pages = executed
+
             try:
-                return await finish(*transactions.result_of(txn, receipt), first_pages)
+                result, reads = transactions.result_of(txn, receipt)
+                return await finish(result, reads, first_pages)
             except (NoAnswer, NotDone) as error:
                 if may_write:  # it was executed, so this must not look like a refusal
                     raise error_of(Failure.FORGOTTEN) from error
@@ -364,8 +372,12 @@ class Keyspace:
         of keys in the range.
         """
         if first is None:
-            return (await self._read_range(read._replace(sink=sink), timeout)).total
-        if sink.add(first) and (rest := ranges.rest_of(read.fetch, first)) is not None:
+            found = await self._read_range(read._replace(sink=sink), timeout)
+            return found.total
+
+        wants_more = sink.add(first)
+        rest = ranges.rest_of(read.fetch, first)
+        if wants_more and rest is not None:
             read = read._replace(fetch=rest, sink=ranges.AfterFirstPage(sink, first))
             await self._read_range(read, timeout)
         return first.total
@@ -390,9 +402,9 @@ class Keyspace:
         """Return a watch of the changes to a range after revision `after`. A compaction of that
         revision makes the watch fail only if `is_new` is true.
         """
-        return RangeWatch(
-            self, WatchedRange(*ranges.bounds(key, end), with_previous, is_new), after
-        )
+        key, end = ranges.bounds(key, end)
+        watched = WatchedRange(key, end, with_previous, is_new)
+        return RangeWatch(self, watched, after)
 
     def watch_prefix(self, prefix: bytes, after: Position) -> PrefixWatch:
         """The changes that `Client.watch` yields, in batches."""
@@ -405,6 +417,7 @@ class Keyspace:
         if not TTL_MS_MINIMUM <= ttl_s * 1_000 <= LEASE_TTL_MS_MAXIMUM:
             most = LEASE_TTL_MS_MAXIMUM // 1_000
             raise InvalidRequest(f"a lease lasts 1 to {most:,} seconds, not {ttl_s:,}")
+
         while True:
             chosen = lease or new_lease_id()
             try:
@@ -425,12 +438,13 @@ class Keyspace:
 
     async def keep_alive(self, lease: int, *, timeout: float | None = None) -> LeaseInfo:
         """Start the time to live of a lease again."""
-        result = (await self.renew([lease], timeout=timeout)).get(lease)
+        renewals = await self.renew([lease], timeout=timeout)
+        result = renewals.get(lease)
         if result is None:
             timeout_s = call_timeout(timeout, self.timeout_s)
-            result = renewed_in_log(
-                lease, await self.result_of(commands.KeepLease(lease), timeout_s)
-            )
+            outcome = await self.result_of(commands.KeepLease(lease), timeout_s)
+            result = renewed_in_log(lease, outcome)
+
         if isinstance(result, ClientError):
             raise result
         if not result.ttl:
@@ -457,6 +471,7 @@ class Keyspace:
             if isinstance(answer, ClientError):
                 results |= dict.fromkeys(batch, answer)
                 continue
+
             renewal = value_or_raise(answer, wire.RenewalAnswer)
             for lease, ttl_ms in zip(batch, renewal.ttls_ms, strict=True):
                 if ttl_ms is not None:
@@ -489,7 +504,9 @@ class Keyspace:
         self, lease: int, *, with_keys: bool = False, timeout: float | None = None
     ) -> LeaseInfo:
         """Return a lease's granted and remaining time to live, and optionally its keys."""
-        info, more = await self.lease_page(lease, b"" if with_keys else None, timeout=timeout)
+        first = b"" if with_keys else None
+        info, more = await self.lease_page(lease, first, timeout=timeout)
+
         keys = list(info.keys)
         while more:
             first = keys[-1] + b"\0"
@@ -534,7 +551,8 @@ class Keyspace:
         """Return one page of the lease IDs that follow `after`, and whether there are more. `since`
         is the revision of the previous page.
         """
-        answer = await self.call(Question(wire.LeasesRequest(0, after)), wire.LeasesAnswer, timeout)
+        question = Question(wire.LeasesRequest(0, after))
+        answer = await self.call(question, wire.LeasesAnswer, timeout)
         await self._require_same_data(since, timeout)
         return LeaseList(answer.revision, answer.leases), answer.more
 
@@ -569,7 +587,9 @@ def renewed_in_log(lease: int, outcome: Value | ClientError) -> LeaseInfo | Clie
     receipt = value_or_raise(outcome, Executed).receipt
     if receipt.failure not in (Failure.NONE, Failure.LEASE_NOT_FOUND):
         return error_of(receipt.failure)
-    return _renewed(lease, 0 if receipt.failure else receipt.numbers[0], receipt.revision)
+
+    ttl_ms = 0 if receipt.failure else receipt.numbers[0]
+    return _renewed(lease, ttl_ms, receipt.revision)
 
 
 def _renewed(lease: int, ttl_ms: int, revision: int) -> LeaseInfo:

@@ -77,20 +77,28 @@ def fetch_of(wanted: Range) -> commands.GetRange:
     """Build the `GetRange` that fetches the keys for `wanted`, before the client filters and sorts
     them.
     """
-    limit = wanted.limit if wanted.limit > 0 and not needs_all(wanted) else None
+    if wanted.count_only:
+        limit = 0
+    elif wanted.limit > 0 and not needs_all(wanted):
+        limit = wanted.limit
+    else:
+        limit = None
+
+    key, end = bounds(wanted.key, wanted.end)
     keys_only = wanted.keys_only and wanted.sort_by != Target.VALUE
-    return commands.GetRange(
-        *bounds(wanted.key, wanted.end), 0 if wanted.count_only else limit, keys_only
-    )
+    return commands.GetRange(key, end, limit, keys_only)
 
 
 def rest_of(fetch: commands.GetRange, first: Page) -> commands.GetRange | None:
     """What is left to read after the first page of a range. None if nothing is."""
     total, keys, _ = first
-    if len(keys) >= (total if fetch.limit is None else min(total, fetch.limit)):
+    wanted_count = total if fetch.limit is None else min(total, fetch.limit)
+    if len(keys) >= wanted_count:
         return None
+
     key = keys[-1] + b"\0" if keys else fetch.key
-    return fetch._replace(key=key, limit=fetch.limit and fetch.limit - len(keys))
+    limit = None if fetch.limit is None else fetch.limit - len(keys)
+    return fetch._replace(key=key, limit=limit)
 
 
 def result_of(wanted: Range, revision: int, items: Sequence[KeyValue], total: int) -> RangeResult:
@@ -100,8 +108,10 @@ def result_of(wanted: Range, revision: int, items: Sequence[KeyValue], total: in
         items = filtered(wanted, items)
         sort(wanted, items)
         count = len(items)
+
     more = 0 < wanted.limit < count
-    items = items[: wanted.limit] if more else items
+    if more:
+        items = items[: wanted.limit]
     if wanted.keys_only and wanted.sort_by == Target.VALUE:
         items = [item._replace(value=b"") for item in items]
     return RangeResult(revision, tuple(items), more, total)
@@ -133,6 +143,5 @@ def _passes(item: KeyValue, wanted: Range) -> bool:
     modified = item.mod_revision
     created = item.create_revision
     is_modified_in = wanted.min_mod_revision <= modified <= (wanted.max_mod_revision or modified)
-    return is_modified_in and (
-        wanted.min_create_revision <= created <= (wanted.max_create_revision or created)
-    )
+    is_created_in = wanted.min_create_revision <= created <= (wanted.max_create_revision or created)
+    return is_modified_in and is_created_in

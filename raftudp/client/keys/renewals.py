@@ -55,7 +55,8 @@ class Renewals:
 
         renewed = {}
         for lease, batch in batch_of.items():
-            if isinstance(result := results[batch].get(lease), ClientError):
+            result = results[batch].get(lease)
+            if isinstance(result, ClientError):
                 raise result
             if result is not None:
                 renewed[lease] = result

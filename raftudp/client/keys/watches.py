@@ -37,7 +37,7 @@ changes for long.
 """
 
 _POSITION: Final = re.compile(r"([0-9a-f]{32})-([0-9]{1,19})-([0-9a-f]{32})-([0-9]{1,19})")
-NO_HISTORY: Final = GetRange(RESERVED_PREFIX, b"", 0, False)
+NO_HISTORY: Final = GetRange(RESERVED_PREFIX, b"", limit=0, keys_only=False)
 """The dummy range that a watch reads to convert its start revision into a `Position`.
 
 This range can be read at any revision, even one that the history no longer has. The answer
@@ -62,12 +62,16 @@ class Position(NamedTuple):
 def position_from(text: object) -> Position:
     """Read a position from its text, or raise InvalidRequest."""
     match = _POSITION.fullmatch(text) if isinstance(text, str) else None
-    if match is None or max(int(match[2]), int(match[4])) > INTEGER_MAXIMUM:
-        raise InvalidRequest(
-            f"`after` is a revision or the `position` of an earlier watch, not {text!r}"
-        )
-    cluster = Cluster(bytes.fromhex(match[1]), int(match[2]), bytes.fromhex(match[3]))
-    return Position(cluster, int(match[4]))
+    if match is not None:
+        cluster_id, epoch, epoch_id, revision = match.groups()
+        cluster = Cluster(bytes.fromhex(cluster_id), int(epoch), bytes.fromhex(epoch_id))
+        position = Position(cluster, int(revision))
+        if max(cluster.epoch, position.revision) <= INTEGER_MAXIMUM:
+            return position
+
+    raise InvalidRequest(
+        f"`after` is a revision or the `position` of an earlier watch, not {text!r}"
+    )
 
 
 class WatchProgress:
@@ -157,6 +161,7 @@ class WatchProgress:
         if self._start:
             return self._start
         assert self.cluster is not None, "the first read has told it"
+
         watched = self._watched
         wait_ms = min(self._wait_ms, int(timeout_s * 500))
         if isinstance(watched, WatchedRange):
@@ -169,7 +174,8 @@ class WatchProgress:
         """Take in the result of `next_request`. Raises if the watch can't start at its revision."""
         if isinstance(answer, Changes):
             if new := answer.changes:
-                self._changes.append(new if type(new) is SharedChanges else SharedChanges(new))
+                shared = new if type(new) is SharedChanges else SharedChanges(new)
+                self._changes.append(shared)
             self.advance(answer)
         else:
             self._receive_start(answer)
@@ -238,7 +244,9 @@ def new_watch(
 ) -> WatchProgress:
     """Start to watch the keys that begin with a prefix, or one key. Raises InvalidRequest."""
     wanted = in_bytes(prefix)
-    check_limits(Get(wanted) if exact else ListKeys(wanted))
+    read = Get(wanted) if exact else ListKeys(wanted)
+    check_limits(read)
+
     if after is None or (type(after) is int and 0 <= after <= INTEGER_MAXIMUM):
         return WatchProgress(wanted, after, is_one_key=exact)
     return WatchProgress(wanted, position_from(after), is_one_key=exact)

@@ -118,13 +118,17 @@ class JobSearch:
         """The next job. None if there is none now. The worker must have no claim."""
         if offer := self.take_offer():
             return offer
+
         if self._survey is None or self._now_s() >= self._survey_due_s:
             self._survey = await self._begin_survey()
         await self._check_lease()
         if offer := await self._offer_again(self._survey):
             return offer
-        while self._survey.waiting and not self._offers and await self._read_batch():
-            pass
+
+        while self._survey.waiting and not self._offers:
+            has_chosen_any = await self._read_batch()
+            if not has_chosen_any:
+                break
         return self._offers.popleft() if self._offers else None
 
     def note(self, offer: JobOffer, *, is_claimed: bool) -> None:
@@ -141,6 +145,7 @@ class JobSearch:
             self._spread = min(2 * self._spread, WINDOW_MAXIMUM)
             if self._has_missed:  # another worker has the same batch
                 self._offers.clear()
+
         self._has_missed = not is_claimed
 
     async def _begin_survey(self) -> QueueSurvey:
@@ -165,7 +170,8 @@ class JobSearch:
             self._look_again_s = self._surveyed_s
 
         # An old job needs only one worker that finds it, so busy workers share these reads.
-        if survey.waiting > 1 and self._random.random() * (1 + survey.claims) < 1:
+        worker_count = 1 + survey.claims
+        if survey.waiting > 1 and self._random.random() * worker_count < 1:
             page = await queue.waiting_page(self._oldest.next_page, PAGE_KEYS)
             self._oldest.add_next_page(page.items, is_last=not page.more)
 
@@ -177,7 +183,10 @@ class JobSearch:
         now_s = self._now_s()
         longest_s = min(SURVEY_INTERVAL_S + survey.claims * SURVEY_S_PER_CLAIM, SURVEY_S_MAXIMUM)
         self._survey_due_s = now_s + self._random.uniform(SURVEY_INTERVAL_S, longest_s)
-        self._lease_check_s = min(self._lease_check_s, self._survey_due_s) if survey.claims else inf
+        if survey.claims:
+            self._lease_check_s = min(self._lease_check_s, self._survey_due_s)
+        else:
+            self._lease_check_s = inf
         return survey
 
     async def _list_retries(self, survey: QueueSurvey) -> RunningPage:
@@ -220,7 +229,8 @@ class JobSearch:
             if unfit.is_left(job_id, self._surveyed_s):
                 continue
 
-            if not (found := await queue.read([queue.running + job_id])):
+            found = await queue.read([queue.running + job_id])
+            if not found:
                 self._unclaimed.clear()  # another worker has the same list
             elif not unfit.leaves(queue, job_id, found[0], survey.position.revision):
                 return queue.offer_again(found[0], self._lease.id)
@@ -241,7 +251,8 @@ class JobSearch:
             return False
 
         count = min(ceil(len(keys) / self._spread), self._batch)
-        chosen = [keys[at] for at in sorted(self._random.sample(range(len(keys)), count))]
+        positions = self._random.sample(range(len(keys)), count)
+        chosen = [keys[position] for position in sorted(positions)]
         for key in chosen:
             oldest.forget(key)
 
@@ -276,7 +287,8 @@ class JobSearch:
                 if self._group.is_stopping or not self._lease.left_s or self._now_s() >= due_s:
                     return
                 await self._check_lease()
-                changes = (await watch.read(prefers_leader=not survey.idle_before)).changes
+                batch = await watch.read(prefers_leader=not survey.idle_before)
+                changes = batch.changes
 
         # Each idle worker takes the new job that has its own number, and needs no read for that.
         latest = {change.key: change for change in changes if change.key.startswith(queue.waiting)}
@@ -287,4 +299,5 @@ class JobSearch:
             self._survey_due_s = self._now_s() + SURVEY_INTERVAL_S
         elif survey.idle_before:
             longest_s = self._random.uniform(PAUSE_S_MAXIMUM / 2, PAUSE_S_MAXIMUM)
-            await queue.state.waits.sleep(min(survey.idle_before * PAUSE_S_PER_WORKER, longest_s))
+            pause_s = min(survey.idle_before * PAUSE_S_PER_WORKER, longest_s)
+            await queue.state.waits.sleep(pause_s)

@@ -111,10 +111,13 @@ class BlockingWork[T]:
         def run_all() -> None:
             threads: list[threading.Thread] = []
             try:
-                threads.extend(_start(run_worker, number) for number in range(self.group.size))
+                for number in range(self.group.size):
+                    thread = _start(run_worker, number)
+                    threads.append(thread)
             except RuntimeError as error:
                 errors.append(error)
                 self.group.stop()
+
             for thread in threads:
                 thread.join()
             self._end()
@@ -133,6 +136,7 @@ class BlockingWork[T]:
             raise
         finally:
             self.group.stop()
+
         if errors:
             raise errors[0]
 

@@ -40,7 +40,8 @@ class UnfitJobs:
     @property
     def due_s(self) -> float:
         """When `review` must be called."""
-        return min((left.until_s for left in self._left.copy().values()), default=inf)
+        left_jobs = self._left.copy().values()
+        return min((left.until_s for left in left_jobs), default=inf)
 
     @property
     def count(self) -> int:
@@ -58,6 +59,7 @@ class UnfitJobs:
         self._is_anybody_busy = bool(claims)
         has_other_type = bool(self._left) and await _has_other_type(queue, claims)
         busy_since = min((claim.mod_revision for claim in claims), default=inf)
+
         # The time begins only now, because a busy worker has no claim between two of its jobs.
         end_s = _end_of_patience_s(queue)
         for job_id, left in self._left.copy().items():
@@ -89,5 +91,9 @@ def _end_of_patience_s(queue: QueueKeys[Any]) -> float:
 
 async def _has_other_type(queue: QueueKeys[Any], claims: Sequence[KeyValue]) -> bool:
     sample = queue.surroundings.random.sample(claims, min(len(claims), SAMPLE_MAXIMUM))
-    jobs = await queue.read([queue.running_key(claim) for claim in sample]) if sample else []
+    if not sample:
+        return False
+
+    job_keys = [queue.running_key(claim) for claim in sample]
+    jobs = await queue.read(job_keys)
     return not all(queue.fits(job.key, job.value) for job in jobs)

@@ -83,7 +83,8 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
                 await self._rest()
             while not self._is_stopping:
                 self._group.begin_search(self)
-                if await self._work_until_error() and not self._is_stopping:
+                may_rest = await self._work_until_error()
+                if may_rest and not self._is_stopping:
                     await self._rest()
         finally:
             self._group.stop()
@@ -198,6 +199,7 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
         outcome = outcome_of(job)
         validity = validity_of(lease)
         validity.begin_job()
+
         try:
             try:
                 job.check()
@@ -210,6 +212,7 @@ class QueueWorker[LeaseT: (Lease, AsyncLease), T](ABC):
             if isinstance(error, Exception) and not isinstance(error, WrongFunction):
                 _LOG.exception("%s failed", self._describe_attempt(claim))
                 return "".join(traceback.format_exception_only(error)).strip()
+
             # A stop is not the job's fault. But a job that calls `sys.exit` must not run for ever.
             if isinstance(error, WrongFunction | KeyboardInterrupt) or self._is_stop(error):
                 await self._give_back(claim, lease)

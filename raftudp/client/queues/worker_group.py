@@ -170,6 +170,5 @@ def runs_job(state: ClientState, prefix: bytes, job_id: bytes) -> bool:
     """Whether any queue worker of a client currently has the job `job_id` of the queue at
     `prefix`.
     """
-    return any(
-        work.keys.prefix == prefix and work.group.has_job(job_id) for work in state.work.copy()
-    )
+    groups = (work.group for work in state.work.copy() if work.keys.prefix == prefix)
+    return any(group.has_job(job_id) for group in groups)

@@ -132,7 +132,9 @@ class TaskMirror[K, V](MirrorState[AsyncWatch, K, V]):
         """Whether the mirror's task belongs to the parent process, or to an earlier event loop."""
         if self._task is None:
             return False
-        return self._is_forked or (self._task.get_loop().is_closed() and _is_in_loop())
+        if self._is_forked:
+            return True
+        return self._task.get_loop().is_closed() and _is_in_loop()
 
     def _require_current(self) -> None:
         if self._is_abandoned:

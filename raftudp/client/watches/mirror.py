@@ -160,6 +160,7 @@ class MirrorState[W: WatchState, K, V](NotCopied, Mapping[K, V]):
         value = self._items.get(wanted, NO_VALUE)
         if value is not NO_VALUE:
             return value
+
         meant = self._form.likely_meant(wanted, self._watch._progress.prefix)
         if not self._has_warned and meant != wanted and meant in self._items:
             self._has_warned = True
@@ -172,7 +173,11 @@ class MirrorState[W: WatchState, K, V](NotCopied, Mapping[K, V]):
 
     def __contains__(self, key: object) -> bool:
         self._require_current()
-        return isinstance(key, str | bytes) and self._form.key(cast("K", key)) in self._items
+        if not isinstance(key, str | bytes):
+            return False
+
+        wanted = self._form.key(cast("K", key))
+        return wanted in self._items
 
     def __len__(self) -> int:
         self._require_current()
@@ -288,7 +293,9 @@ class MirrorState[W: WatchState, K, V](NotCopied, Mapping[K, V]):
         """Read from the watch once, and apply the result. `timeout_s` replaces its timeout."""
         watch = self._watch
         await watch._read(timeout_s)
-        if self._update(watch) and self._on_change is not None:
+
+        has_changed = self._update(watch)
+        if has_changed and self._on_change is not None:
             self._notifier = self._caller()
             try:
                 await self._notify(self._on_change)
@@ -296,6 +303,7 @@ class MirrorState[W: WatchState, K, V](NotCopied, Mapping[K, V]):
                 _LOG.exception("`on_change` of a mirror failed")
             finally:
                 self._notifier = None
+
         if watch is self._source:
             self._shown = watch._progress.position
 
@@ -315,6 +323,7 @@ class MirrorState[W: WatchState, K, V](NotCopied, Mapping[K, V]):
                     items.pop(key, None)
                 else:
                     items[key] = value
+
             self._items = items
             self._source = watch
             if is_new or watch.is_current:
@@ -344,7 +353,9 @@ async def _is_complete(
         return False
     if shown.revision >= wanted.revision:
         return True
-    answer = await probe._ask(ReadChanges(probe._progress.prefix, *shown, wait_ms=0), timeout_s)
+
+    request = ReadChanges(probe._progress.prefix, shown.cluster, shown.revision, wait_ms=0)
+    answer = await probe._ask(request, timeout_s)
     if not isinstance(answer, Changes) or answer.changes:
         return False  # the mirror's own watch gets these changes, or this error, too
     return answer.revision >= wanted.revision or None

@@ -212,6 +212,7 @@ class Watch(WatchState):
         state_of(self._client).follow_up()
         outcome: ResultQueue = self._thread.new_queue()
         self._outcomes.append(outcome)
+
         try:
             if self._key.is_closed:
                 outcome.put(ClientError(calls.CLOSED))
