@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, MutableMapping
-from contextlib import closing, nullcontext
+from contextlib import closing
 from functools import partial
 from typing import Any, Final
 
@@ -102,9 +102,11 @@ class EtcdApi(Application):
         """Count a finished call in the metrics. Returns the error to send, or None on success."""
         if isinstance(error, ClientDisconnect):
             return EtcdError(*failures.TIMED_OUT)
+
         state = {"route": call.route, "token_name": call.token_name}
         failure = None if error is None else self._failure(error, state, call.origin.address)
-        self.count(state, "POST", failure.counted_status if failure else 200, call.began_s)
+        status = failure.counted_status if failure else 200
+        self.count(state, "POST", status, call.began_s)
         return failure
 
     async def answer_json(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -132,10 +134,9 @@ class EtcdApi(Application):
             stream.keep()
 
         try:
-            await call.run(
-                self._answer_json(method, call, origin, stream.earlier_calls if stream else 0),
-                is_lasting=method.is_lasting,
-            )
+            earlier_calls = stream.earlier_calls if stream else 0
+            answering = self._answer_json(method, call, origin, earlier_calls)
+            await call.run(answering, is_lasting=method.is_lasting)
         except (EtcdError, ClientError, HttpError) as error:
             if not call.has_sent:
                 raise
@@ -148,8 +149,10 @@ class EtcdApi(Application):
     ) -> None:
         caller = EtcdCaller(self.gateway, self.shared, origin)
         caller.require_certificate()
+
         if method.needs_arrivals:
-            with closing(StreamArrivals(self.shared.writes.part_of(caller.share))) as arrivals:
+            writes = self.shared.writes.part_of(caller.share)
+            with closing(StreamArrivals(writes)) as arrivals:
                 call.note_arrivals(arrivals)
                 await self._answer_lasting(method, caller, call)
             return
@@ -173,10 +176,12 @@ class EtcdApi(Application):
         self, method: Method, caller: EtcdCaller, call: MessageStream
     ) -> None:
         """Answer a call that may stay open indefinitely: a stream, or a wait such as for a lock."""
+        if not method.is_impatient:
+            await self._serve_lasting(method, caller, call)
+            return
+
         # After `no leader`, Go's client gives up its sessions, although the outage may be short.
-        async with (
-            caller.unless_cut_off(failures.TIMED_OUT) if method.is_impatient else nullcontext()
-        ):
+        async with caller.unless_cut_off(failures.TIMED_OUT):
             await self._serve_lasting(method, caller, call)
 
     async def _serve_lasting(self, method: Method, caller: EtcdCaller, call: MessageStream) -> None:

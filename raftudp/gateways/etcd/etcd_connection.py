@@ -70,10 +70,12 @@ class _EtcdConnection(Connection):
         for name, value in _KEEP_ALIVE:
             if hasattr(socket, name):
                 tcp.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+
         if certificate := transport.get_extra_info("peercert"):
             subject = certificate.get("subject", ())
             names = [value for part in subject for name, value in part if name == "commonName"]
             self.certificate_name = names[-1] if names else ""  # the last, as in etcd
+
         super().connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
@@ -84,6 +86,7 @@ class _EtcdConnection(Connection):
             self._start = None
             if data.startswith(_HTTP2_START) and self._parser is not None:
                 self._begin_http2()
+
         if self._http2 is None:
             super().data_received(data)
         else:
@@ -166,4 +169,6 @@ def _url(scheme: str, host: bytes, own_address: tuple[str, int]) -> str:
     """The URL under which the caller has reached this gateway."""
     # Go's client may name a scheme or several endpoints in place of a host.
     text = host.decode("latin-1")
-    return f"{scheme}://{text if _HOST.fullmatch(text) else HostPort(*own_address)}"
+    if _HOST.fullmatch(text):
+        return f"{scheme}://{text}"
+    return f"{scheme}://{HostPort(*own_address)}"

@@ -44,11 +44,13 @@ class EtcdMetrics(Collector):
         self._has_leader = bool(leaders)
         if not leaders:
             return
+
         address = max(leaders, key=lambda each: statuses[each].term)
         leader = statuses[address].cluster, statuses[address].term
         if leader != self._leader:
             self._leader_changes += 1
         self._leader = leader
+
         diagnoses = await self._gateway.client.ask_diagnosis([address])
         self._use = data_use(diagnoses.get(address)) or self._use
 

@@ -29,11 +29,14 @@ CORRUPT, and a gateway is never a learner.
 
 def probe_routes(gateway: Gateway) -> list[Route]:
     """The routes of etcd's version and health checks. They need no token."""
-    return [
+    routes = [
         open_route("/version", GET=_version),
         open_route("/health", GET=partial(_health, gateway)),
-        *(open_route(path, GET=partial(_check, gateway, path)) for path in CHECK_PATHS),
     ]
+    for path in CHECK_PATHS:
+        check = partial(_check, gateway, path)
+        routes.append(open_route(path, GET=check))
+    return routes
 
 
 async def _version(_request: Request) -> Response:
@@ -55,9 +58,13 @@ async def _check(gateway: Gateway, path: str, request: Request) -> Response:
     name = path.rpartition("/")[2]
     stale = name == "serializable_read"
     if name.endswith("_read") and not await _can_read(gateway, stale=stale):
-        why = f"no {'replica' if stale else 'leader'} answers. Run `raftudp why`"
+        needed = "replica" if stale else "leader"
+        why = f"no {needed} answers. Run `raftudp why`"
         return PlainTextResponse(f"[-]{name} failed: {why}\n", 503)
-    return PlainTextResponse(f"[+]{name} ok\nok\n" if "verbose" in request.query_params else "ok\n")
+
+    if "verbose" in request.query_params:
+        return PlainTextResponse(f"[+]{name} ok\nok\n")
+    return PlainTextResponse("ok\n")
 
 
 async def _can_read(gateway: Gateway, *, stale: bool) -> bool:

@@ -31,12 +31,16 @@ def dropped_restrictions(of_etcd: Mapping[str, str], own: Mapping[str, object]) 
     """Return a warning for each client restriction that is set for etcd but not for the gateway.
     `of_etcd` and `own` map the names of etcd's and raftudp's environment variables to their values.
     """
-    return [
-        f"{theirs} restricts the clients of etcd, but raftudp does not read it. Set RAFTUDP_{ours}"
-        + _ADDITIONS.get(ours, "")
-        for theirs, ours in _REPLACEMENTS.items()
-        if _restricts(of_etcd.get(theirs)) and not _restricts(own.get(f"RAFTUDP_{ours}"))
-    ]
+    warnings = []
+    for theirs, ours in _REPLACEMENTS.items():
+        variable = f"RAFTUDP_{ours}"
+        if _restricts(of_etcd.get(theirs)) and not _restricts(own.get(variable)):
+            remedy = variable + _ADDITIONS.get(ours, "")
+            warnings.append(
+                f"{theirs} restricts the clients of etcd, but raftudp does not read it."
+                f" Set {remedy}"
+            )
+    return warnings
 
 
 def variables_in(path: Path) -> dict[str, str]:

@@ -108,6 +108,7 @@ class RequestRecords:
         except StoreFull:
             raise  # there is no record, or the write would have added nothing
         except (ClientError, TimeoutError) as error:
+            cause = error if isinstance(error, ClientError) else None
             # This attempt has done nothing. But its caller asks about all attempts.
             raise HttpError(
                 504,
@@ -115,7 +116,7 @@ class RequestRecords:
                 " cluster does not answer, or another attempt has not ended. Send it again with the"
                 f" same key. If this answer stays, {MAY_STILL_CHANGE}",
                 outcome=Outcome.UNKNOWN,
-            ) from (error if isinstance(error, ClientError) else None)
+            ) from cause
         return None
 
     async def _claim(self, attempt: RequestArrival) -> bool:
@@ -140,6 +141,7 @@ class RequestRecords:
                 raise HttpError(
                     422, "this Idempotency-Key was used for another request: use a new one for each"
                 )
+
             if "status" in record:
                 body = base64.b64decode(record["body"])
                 answer = Response(body, record["status"], record["headers"])
@@ -167,7 +169,8 @@ class RequestRecords:
         """Delete the attempt's idempotency record, so that the next attempt executes the request.
         Call this only if the attempt has changed nothing, and never will.
         """
-        await asyncio.wait([self._start_task(self._replace(attempt, None))], timeout=SETTLE_S)
+        deleting = self._start_task(self._replace(attempt, None))
+        await asyncio.wait([deleting], timeout=SETTLE_S)
 
     async def _replace(self, attempt: RequestArrival, record: str | None) -> None:
         key, _, claim = attempt
@@ -181,5 +184,5 @@ class RequestRecords:
 
 
 def _digest(*parts: bytes) -> str:
-    hashes = b"".join(hashlib.sha256(part).digest() for part in parts)
-    return hashlib.sha256(hashes).hexdigest()[:32]
+    hashes = [hashlib.sha256(part).digest() for part in parts]
+    return hashlib.sha256(b"".join(hashes)).hexdigest()[:32]

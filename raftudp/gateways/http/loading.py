@@ -32,6 +32,7 @@ def gateway_api(
         from raftudp.gateways.shared.connections import Connections  # noqa: PLC0415  # likewise
 
         shared = HttpState(gateway, waiting_locks_per_token)
-        return Connections(GatewayApi(shared, more_routes(shared) if more_routes else ()))
+        routes = more_routes(shared) if more_routes else ()
+        return Connections(GatewayApi(shared, routes))
 
     return load

@@ -156,7 +156,9 @@ def require_known(given: Iterable[str], known: tuple[str, ...], kind: str) -> No
 def path_after(request: Request, start: bytes) -> bytes:
     """The percent-decoded part of the request's path that follows the prefix `start`."""
     path: bytes = request.scope["raw_path"]
-    return (unquote_to_bytes(path) if b"%" in path else path)[len(start) :]
+    if b"%" in path:
+        path = unquote_to_bytes(path)
+    return path[len(start) :]
 
 
 async def json_body(

@@ -114,7 +114,8 @@ def error_event(error: HttpError) -> bytes:
     """Encode the server-sent event that ends a watch: `unavailable` for a temporary error,
     otherwise `refused`.
     """
-    return encode_event("unavailable" if error.status in TEMPORARY else "refused", error.fields)
+    name = "unavailable" if error.status in TEMPORARY else "refused"
+    return encode_event(name, error.fields)
 
 
 def quoted(key: bytes) -> str:

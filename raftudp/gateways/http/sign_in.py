@@ -192,7 +192,8 @@ class SignIn:
         # The key is not in the cluster, so the hashes in a backup are not enough to sign.
         key = self._authenticator.administrator.sha256
         message = f"{purpose}:{name}:{expires_s}:{sha256.hex()}".encode()
-        return f"{quote(name, safe='')}:{expires_s}:{hmac.digest(key, message, 'sha256').hex()}"
+        signature = hmac.digest(key, message, "sha256").hex()
+        return f"{quote(name, safe='')}:{expires_s}:{signature}"
 
     async def _verify(self, signed: str, purpose: str, refusal: str) -> ValidToken:
         return await self._authenticator.find(*self._claim(signed, purpose, refusal))
@@ -204,11 +205,13 @@ class SignIn:
         signature with a given token hash. Raises HttpError if the text is malformed or has expired.
         """
         match = _SIGNED.fullmatch(signed)
-        if match is None or int(match[2]) <= time.time():
+        if match is None:
             raise HttpError(401, refusal)
+
         name = unquote(match[1])
         expires_s = int(match[2])
-
+        if expires_s <= time.time():
+            raise HttpError(401, refusal)
         if not (NAME.fullmatch(name) or name in self._authenticator.users.by_name):
             raise HttpError(401, refusal)
 

@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from enum import StrEnum, auto
 from functools import partial
-from itertools import takewhile
 from typing import Final
 from weakref import WeakValueDictionary
 
@@ -137,6 +136,7 @@ class _Watcher(FeedReader):
         """Send events until this is cancelled. Raises ClientError."""
         if self.revision <= self.feed.revision:  # a later position needs a replica to confirm it
             self.join(None)
+
         try:
             while True:
                 if self._unsent:
@@ -270,16 +270,20 @@ class SharedWatches:
 
     async def _encode_contents(self, keys: KeySet) -> tuple[bytes, Position]:
         contents, position = await read_with_restarts(partial(self._read_contents, keys))
+
         events: list[bytes] = []
         share = Share(self._gateway.turns)
         count = len(contents)
         for piece, work in pieces(map(contents.pop, sorted(contents)), _work_of_change):
             await share.take(work)
             for change in piece:
-                fields = change_fields(as_change(change, more=len(events) + 1 < count))
+                has_more = len(events) + 1 < count
+                fields = change_fields(as_change(change, more=has_more))
                 event_id = None if events else StartWord.INCOMPLETE
                 events.append(encode_event(None, fields, event_id))
-        return b"".join((*events, position_event("ready", position))), position
+
+        events.append(position_event("ready", position))
+        return b"".join(events), position
 
     async def _read_contents(self, keys: KeySet) -> tuple[dict[bytes, KeyChange], Position]:
         """Read all keys in the set `keys` at a single revision, page by page. Returns them as
@@ -302,5 +306,9 @@ def position_event(name: str, position: Position) -> bytes:
 
 
 def _common_start(prefixes: Iterable[bytes]) -> bytes:
-    columns = takewhile(lambda column: len(set(column)) == 1, zip(*prefixes, strict=False))
-    return bytes(column[0] for column in columns)
+    common = bytearray()
+    for column in zip(*prefixes, strict=False):
+        if len(set(column)) > 1:
+            break
+        common.append(column[0])
+    return bytes(common)

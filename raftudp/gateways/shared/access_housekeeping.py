@@ -22,7 +22,9 @@ def start_housekeeping(gateway: Gateway, *, is_etcd: bool) -> None:
     Only etcd's API gives default rights to unknown callers. So only that API records the names of
     users and tokens, which must never get those rights (see `LimitedNames`).
     """
-    gateway.authenticator.users.name_file("etcd" if is_etcd else "http")
+    api = "etcd" if is_etcd else "http"
+    gateway.authenticator.users.name_file(api)
+
     gateway.keep_running(partial(_keep_logins, gateway))
     gateway.keep_running(partial(_keep_marks, gateway, is_etcd=is_etcd))
 
@@ -30,11 +32,13 @@ def start_housekeeping(gateway: Gateway, *, is_etcd: bool) -> None:
 async def _keep_logins(gateway: Gateway) -> None:
     authenticator = gateway.authenticator
     cluster = gateway.cluster
+
     while True:
         if cluster != gateway.cluster:
             cluster = gateway.cluster
             authenticator.login_records.save_again()
         authenticator.login_records.drop_idle()
+
         try:
             await authenticator.users.end_old_logins()
             await authenticator.login_records.save()
@@ -61,11 +65,15 @@ async def _keep_marks(gateway: Gateway, *, is_etcd: bool) -> None:
                 revision = await _follow_restores(gateway, before)
                 if revision != before:
                     checked = None
+
             if is_etcd:
                 await authenticator.limited.load()
-            if needs_tokens and (users := authenticator.users.by_name) is not checked:
+
+            users = authenticator.users.by_name
+            if needs_tokens and users is not checked:
                 await _check_tokens(gateway)
                 checked = users
+
             if is_etcd:
                 await authenticator.limited.save()
         except ClientError as error:

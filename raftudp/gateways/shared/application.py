@@ -74,6 +74,7 @@ class Application:
             refuse_foreign_pages(request, self.gateway.settings.allowed_hosts, self._own_names)
             found = self._routes.find(scope)
             answer: ASGIApp = await found(request) if isinstance(found, Endpoint) else found
+
             if send_whole is not None and isinstance(answer, BytesResponse):
                 status = answer.status_code
                 send_whole(status, _with_default_headers(answer.raw_headers), answer.body)

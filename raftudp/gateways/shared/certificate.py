@@ -125,6 +125,7 @@ class Certificate:
             return None
         if connection.session_reused and ssl.cert_time_to_seconds(peer["notAfter"]) < now_s:
             return TlsRefusal(TlsReason.EXPIRED, "the certificate of its session has expired")
+
         names = peer.get("subjectAltName", ())
         allowed = self._settings.client_hostnames
         if allowed and not has_allowed_name(names, allowed):
@@ -149,7 +150,8 @@ class Certificate:
 
         if any(self._revoked.values()):
             chain = connection.get_unverified_chain() or [certificate]
-            if len(sent := _parsed(chain)) < len(chain):
+            sent = _parsed(chain)
+            if len(sent) < len(chain):
                 text = "its certificate is malformed, so the revocation list can't be checked"
                 return TlsRefusal(TlsReason.INVALID_CERTIFICATE, text)
             if revoked := first_revoked(self._revoked, sent, self._parsed_authorities):

@@ -51,8 +51,9 @@ class FeedSource(Protocol):
 
 def bytes_of(change: KeyChange) -> int:
     """About how much memory a change takes."""
+    value_bytes = len(change.value or b"")
     previous_bytes = len(change.previous.value) if change.previous else 0
-    return OVERHEAD_BYTES + len(change.key) + len(change.value or b"") + previous_bytes
+    return OVERHEAD_BYTES + len(change.key) + value_bytes + previous_bytes
 
 
 @dataclass(slots=True, eq=False)
@@ -175,7 +176,8 @@ class FeedReader(ABC):
         """
         if not self.is_stopped:
             self._advance(batch)
-            self.join(None if batch.reading.has_more else batch.revision)
+            current = None if batch.reading.has_more else batch.revision
+            self.join(current)
 
     def take(self, batch: Batch) -> None:
         """Queue a batch from the feed for the caller, or leave the feed if the caller is
@@ -304,13 +306,16 @@ class ChangeFeed:
         late_batches = 0
         while self._task is asyncio.current_task():
             read = await source.read()
-            late_batches = late_batches + 1 if read.more and self._pause_s is None else 0
+            is_late = read.more and self._pause_s is None
+            late_batches = late_batches + 1 if is_late else 0
             if late_batches > LATE_BATCHES_MAXIMUM + self.reader_count // READERS_PER_LATE_BATCH:
                 return
+
             self._read_up_to = max(self._read_up_to, read.revision)
             if read.revision >= self.revision + FAR_REVISIONS:
                 await self._send_away(lambda reader: reader.revision > self.revision)
             await self._give_out(read)
+
             if self._pause_s is not None and not read.more:
                 await asyncio.sleep(self._pause_s(read))
 
@@ -318,6 +323,7 @@ class ChangeFeed:
         batches: dict[KeyRange, Batch] = {}
         reading = Reading(read.more)
         work = 0
+
         for change in read.changes:
             key_ranges, tests = self._index.find(change.key)
             if key_ranges:

@@ -25,15 +25,21 @@ def read_revoked(path: Path, *, is_shared: bool = False) -> Revoked:
     As in etcd, signatures and dates are not checked: a list can only take rights away. If
     `is_shared`, another option uses the same file, so it may contain other kinds of PEM blocks.
     """
+    labels = ALL_LABELS if is_shared else [pem.REVOCATION_LIST]
     revoked: Revoked = {}
     try:
         with warnings.catch_warnings(action="ignore"):  # warnings would break the log's format
-            for each in _lists(read_file(path), ALL_LABELS if is_shared else [pem.REVOCATION_LIST]):
-                revoked.setdefault(each.issuer, set()).update(one.serial_number for one in each)
+            for each in _lists(read_file(path), labels):
+                serial_numbers = revoked.setdefault(each.issuer, set())
+                serial_numbers.update(one.serial_number for one in each)
     except (OSError, ValueError, x509.InvalidVersion) as error:
+        if isinstance(error, OSError | pem.PemError):
+            fault: OSError | ValueError = error
+        else:
+            fault = ValueError("a list is damaged")
         raise refusal(
             f"{path} can't be used as a revocation list",
-            error if isinstance(error, OSError | pem.PemError) else ValueError("a list is damaged"),
+            fault,
             "give one list in DER format, or only lists in PEM format. To convert a list:\n"
             "openssl crl -inform DER -in FILE",
         ) from None
@@ -58,8 +64,13 @@ def first_revoked(
     Their issuers in `authorities` are checked too, because a client can omit an intermediate
     certificate that the gateway already has.
     """
+
+    def is_listed(certificate: x509.Certificate) -> bool:
+        return any(certificate.serial_number in numbers for numbers in revoked.values())
+
     with warnings.catch_warnings(action="ignore"):  # ignore warnings about serial numbers below 1
-        found = [one for one in sent if any(one.serial_number in each for each in revoked.values())]
+        found = list(filter(is_listed, sent))
+
         issuers = [each.issuer for each in sent]
         seen = set()
         while issuers and not found:
@@ -84,6 +95,10 @@ def _matches(kind: str, name: str, host: str) -> bool:
     with suppress(ValueError):
         address = ip_address(host.strip("[]"))
         return kind == "IP Address" and ip_address(name.strip()) == address
+
     host = host.lower().removesuffix(".")
+    valid_names = [host]
     _, dot, domain = host.partition(".")
-    return kind == "DNS" and name.lower() in (host, f"*.{domain}" if dot else host)
+    if dot:
+        valid_names.append(f"*.{domain}")
+    return kind == "DNS" and name.lower() in valid_names

@@ -88,10 +88,12 @@ class Connections:
             connection.close_if_idle()
         if self.open:
             await asyncio.wait([each.closed for each in self.open], timeout=timeout_s)
+
         for connection in list(self.open):
             connection.transport.abort()
         for task in self.tasks:
             task.cancel()
+
         closed = [each.closed for each in self.open]
         await asyncio.gather(*self.tasks, *closed, return_exceptions=True)
 
@@ -103,7 +105,10 @@ class Connections:
         for connection in list(self.open):
             await share.take(CALL_WORK)  # each may need the check of a signature
             tls = connection.tls
-            if tls and connection in self.open and (refusal := certificate.check_open(tls)):
+            if not tls or connection not in self.open:
+                continue
+
+            if refusal := certificate.check_open(tls):
                 connection.transport.abort()
                 gateway.tls_refusals.note(refusal, connection.peer_host, time.monotonic())
                 if refusal.reason is TlsReason.UNKNOWN_AUTHORITY:
@@ -122,7 +127,8 @@ class Connections:
         idle = [each for each in self.open if each.is_idle and each is not new]
         if idle:
             text = f"it was idle, and the gateway has {HTTP_CONNECTIONS_MAXIMUM:,} connections"
-            min(idle, key=lambda each: each.idle_since_s).abort(CloseReason.CONNECTIONS, text)
+            longest_idle = min(idle, key=lambda each: each.idle_since_s)
+            longest_idle.abort(CloseReason.CONNECTIONS, text)
         return bool(idle)
 
     def limit_unread_answers(self) -> None:
@@ -196,10 +202,11 @@ class Connection(asyncio.Protocol):
         gateway is stopping, or is at its limit and has no idle connection to close.
         """
         self.transport = cast("asyncio.Transport", transport)
+        scheme = "https" if transport.get_extra_info("sslcontext") else "http"
         self.common_scope = {
             "type": "http",
             "asgi": {"version": "3.0", "spec_version": "2.3"},
-            "scheme": "https" if transport.get_extra_info("sslcontext") else "http",
+            "scheme": scheme,
             "server": _host_and_port(transport.get_extra_info("sockname")),
             "client": _host_and_port(transport.get_extra_info("peername")),
             "root_path": "",
@@ -227,10 +234,12 @@ class Connection(asyncio.Protocol):
         self._connections.open.discard(self)
         if self._timer is not None:
             self._timer.cancel()
+
         self._stop_accepting()
         self.closed.set_result(None)
         if self._task_to_cancel is not None:
             self._task_to_cancel.cancel()
+
         self.writable.set()
         if self._running is not None:
             self._running.wake()
@@ -338,14 +347,17 @@ class Connection(asyncio.Protocol):
         if parser.should_upgrade():
             return  # see `_parse`
 
-        path, _, query = url.partition(b"?")
-        text = path.decode("ascii")
+        raw_path, _, query = url.partition(b"?")
+        path = raw_path.decode("ascii")
+        if "%" in path:
+            path = unquote(path)
+
         scope = {
             **self.common_scope,
             "http_version": version,
             "method": method,
-            "path": unquote(text) if "%" in text else text,
-            "raw_path": path,
+            "path": path,
+            "raw_path": raw_path,
             "query_string": query,
             "headers": headers,
             CONNECTION: self,
@@ -477,6 +489,7 @@ class Connection(asyncio.Protocol):
         self._running = None
         self.idle_since_s = self._loop.time()
         self._idle_timeout_s = HTTP_IDLE_TIMEOUT_S
+
         if exchange.is_answered and exchange.keep_alive and not self.is_last_request:
             if self._arrived:
                 self._parse_arrived()
@@ -705,7 +718,10 @@ class _Exchange:
     def send_whole(self, status: int, headers: list[tuple[bytes, bytes]], body: bytes) -> None:
         """Send a complete answer in one write. `headers` must state the length of the body."""
         head = self._head_with(status, headers)
-        self._write(head if self.scope["method"] == "HEAD" else head + body)
+        if self.scope["method"] == "HEAD":
+            self._write(head)
+        else:
+            self._write(head + body)
         self.is_answered = True
 
     def _head_of(self, start: Message) -> bytes:
@@ -720,7 +736,9 @@ class _Exchange:
     def _head_with(self, status: int, headers: list[tuple[bytes, bytes]]) -> bytes:
         if not self.has_whole_body or self._connection.is_last_request:
             self.keep_alive = False
-        return _head(status, headers if self.keep_alive else [*headers, (b"connection", b"close")])
+        if not self.keep_alive:
+            headers = [*headers, (b"connection", b"close")]
+        return _head(status, headers)
 
     def _write(self, data: bytes) -> None:
         connection = self._connection
@@ -731,7 +749,9 @@ class _Exchange:
 def _head(status: int, headers: list[tuple[bytes, bytes]]) -> bytes:
     lines = b"\r\n".join(map(b": ".join, headers))
     assert lines.count(b"\n") == lines.count(b"\r") == len(headers) - 1, "a header is one line"
-    return b"%bdate: %b\r\n%b\r\n\r\n" % (_STATUS_LINES[status], _date(int(time.time())), lines)
+
+    date = _date(int(time.time()))
+    return b"%bdate: %b\r\n%b\r\n\r\n" % (_STATUS_LINES[status], date, lines)
 
 
 @lru_cache(maxsize=1)

@@ -67,15 +67,18 @@ def _check(
 
     # A site can point its own name to 127.0.0.1 (DNS rebinding). Then only Host shows it.
     if not _is_known(host, allowed_hosts | own_names) and _is_loopback(own_address):
+        name = _PORT.sub("", host)
+        site_to_allow = _site_of(origin or "") or host
         raise HttpError(
             403,
-            f"the host name {_PORT.sub('', host)!r} is not allowed: use localhost or an IP address,"
-            f" or start the gateway with --allow-host {_site_of(origin or '') or host}",
+            f"the host name {name!r} is not allowed: use localhost or an IP address,"
+            f" or start the gateway with --allow-host {site_to_allow}",
         )
 
     if origin is not None:
         site = _site_of(origin)
-        with_port = f"{site}:{443 if origin.lower().startswith('https:') else 80}"
+        default_port = 443 if origin.lower().startswith("https:") else 80
+        with_port = f"{site}:{default_port}"
         is_foreign = not {site, with_port} & {host, *allowed_hosts}
     else:  # images and scripts are loaded without Origin. A link to the start page is harmless.
         is_foreign = (relation or "none") not in ("none", "same-origin") and not is_start_page
@@ -104,5 +107,6 @@ def _site_of(origin: str) -> str:
 
 
 def _is_loopback(address: tuple[str, int] | None) -> bool:
-    own = ip_address_in((address or ("",))[0])
+    own_host = address[0] if address else ""
+    own = ip_address_in(own_host)
     return own is None or own.is_loopback

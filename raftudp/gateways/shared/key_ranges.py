@@ -11,7 +11,9 @@ def in_range(key: bytes, start: bytes, end: bytes) -> bool:
     """Whether `key` is in the range from `start` up to but excluding `end`. An empty `end` means
     the single key `start`, and `NO_END` means no upper bound.
     """
-    return start <= key and (end == NO_END or key < end) if end else key == start
+    if not end:
+        return key == start
+    return start <= key and (end == NO_END or key < end)
 
 
 class RangeIndex:
@@ -29,22 +31,27 @@ class RangeIndex:
 
     def add(self, key_range: KeyRange) -> None:
         """Add a range that is not in the index."""
-        if not key_range[1]:
-            self._keys.add(key_range[0])
+        start, end = key_range
+        if not end:
+            self._keys.add(start)
             return
-        prefix = common_prefix(*key_range)
+
+        prefix = common_prefix(start, end)
         self._by_prefix.setdefault(prefix, set()).add(key_range)
         self._lengths[len(prefix)] += 1
 
     def remove(self, key_range: KeyRange) -> None:
         """Remove a range that is in the index."""
-        if not key_range[1]:
-            self._keys.remove(key_range[0])
+        start, end = key_range
+        if not end:
+            self._keys.remove(start)
             return
-        prefix = common_prefix(*key_range)
+
+        prefix = common_prefix(start, end)
         self._by_prefix[prefix].remove(key_range)
         if not self._by_prefix[prefix]:
             del self._by_prefix[prefix]
+
         self._lengths[len(prefix)] -= 1
         if not self._lengths[len(prefix)]:
             del self._lengths[len(prefix)]
@@ -54,7 +61,11 @@ class RangeIndex:
         found = [(key, b"")] if key in self._keys else []
         tests = len(self._lengths)
         for length in self._lengths:
-            if length <= len(key) and (candidates := self._by_prefix.get(key[:length])):
+            if length > len(key):
+                continue
+
+            candidates = self._by_prefix.get(key[:length])
+            if candidates:
                 found += [one for one in candidates if in_range(key, *one)]
                 tests += len(candidates)
         return found, tests

@@ -92,14 +92,17 @@ class KnownCaller:
         gateway = self._gateway
         if not gateway.log.is_behind(is_urgent=is_urgent):
             return 0.0
+
         clock = asyncio.get_running_loop().time
         began_s = clock()
         if self._log_deadline_s is None:
             self._log_deadline_s = began_s + max(gateway.settings.timeout_s, wait_s)
+
         try:
             await gateway.drain_log(self._log_deadline_s - began_s)
         except TimeoutError:
             raise LogStalled(503, STALLED) from None
+
         await self.confirm()  # the token may have ended meanwhile
         return clock() - began_s
 
@@ -254,9 +257,8 @@ class AuditedWrite:
 def _outcome_after(error: BaseException) -> Outcome:
     if isinstance(error, HttpError):
         return Outcome.UNKNOWN if error.is_unknown else Outcome.NOT_DONE
+    if isinstance(error, OutcomeUnknown):
+        return Outcome.UNKNOWN
+
     is_refusal = isinstance(error, ClientError | ClientDisconnect)
-    return (
-        Outcome.NOT_DONE
-        if is_refusal and not isinstance(error, OutcomeUnknown)
-        else Outcome.UNKNOWN
-    )
+    return Outcome.NOT_DONE if is_refusal else Outcome.UNKNOWN

@@ -101,4 +101,5 @@ def _user_mark(name: str) -> bytes:
 
 
 def _hidden_mark(sha256: bytes) -> bytes:
-    return USER_MARK_PREFIX + b"hid/" + hash_of(sha256.hex())[:8].hex().encode()
+    short_hash = hash_of(sha256.hex())[:8]
+    return USER_MARK_PREFIX + b"hid/" + short_hash.hex().encode()

@@ -85,7 +85,11 @@ class LogBacklog:
     def delay_s(self) -> float:
         """How long the oldest line has waited; 0 if none waits."""
         with self._lock:
-            return monotonic() - self._waiting[0][1] if self._waiting else 0.0
+            if not self._waiting:
+                return 0.0
+
+            _, queued_s, _ = self._waiting[0]
+            return monotonic() - queued_s
 
     async def drain(self) -> None:
         """Wait until the lines that are currently in the backlog are written."""

@@ -79,9 +79,11 @@ class LoginRecords:
         """
         copy = self._copies[name]
         since_s = self._clock() - age_s
-        for _ in range(1 if copy.exchange is None else 2):  # a running one may be too old
+        attempts = 1 if copy.exchange is None else 2  # a running one may be too old
+        for _ in range(attempts):
             if copy.read_s > since_s:
                 return
+
             self.refresh_later(name, 0.0)
             left_s = copy.began_s + PATIENCE_S - self._clock()
             if copy.exchange and left_s > 0 and self._clock() - copy.failed_s > OUTAGE_S:
@@ -92,7 +94,9 @@ class LoginRecords:
             if copy.read_s == -inf:  # this needs no quorum
                 with suppress(ClientError):
                     item = await self._client.get(_key_of(name), stale=True, timeout=PATIENCE_S / 2)
-                    self._learn(name, None if item is None else item.value)
+                    value = None if item is None else item.value
+                    self._learn(name, value)
+
             with suppress(StoreFull):
                 await self.exchange(name)
             copy.read_s = copy.began_s
@@ -116,7 +120,9 @@ class LoginRecords:
         """
 
         def merge(value: bytes | None) -> bytes | None:
-            return value if self._learn(name, value) == self[name] else encode_logins(self[name])
+            stored = self._learn(name, value)
+            merged = self[name]
+            return value if stored == merged else encode_logins(merged)
 
         # `keep_lease=False` makes it a compare-and-set, which may use the reserve of a full store.
         item = await self._client.update(_key_of(name), merge, keep_lease=False)
@@ -129,8 +135,9 @@ class LoginRecords:
         """
         names = []
         for item in await self._client.list(LOGIN_RECORD_PREFIX):
-            names.append(item.key.removeprefix(LOGIN_RECORD_PREFIX).decode(errors="replace"))
-            self._learn(names[-1], item.value)
+            name = item.key.removeprefix(LOGIN_RECORD_PREFIX).decode(errors="replace")
+            self._learn(name, item.value)
+            names.append(name)
         return names
 
     def drop_idle(self) -> None:

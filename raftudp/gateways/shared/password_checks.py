@@ -109,9 +109,11 @@ class _Queue:
         if not self._is_taken:
             self._is_taken = True
             return
+
         loop = asyncio.get_running_loop()
         turn: asyncio.Future[bool] = loop.create_future()
         self._waiters.append(_Waiter(next(self._numbers), loop.time(), turn))
+
         try:
             if not await turn:
                 raise HttpError(429, "too many wrong passwords come from this address: try again")
@@ -123,7 +125,8 @@ class _Queue:
     def _leave(self) -> None:
         """Release the lock, and pass it to the next waiting attempt."""
         while self._waiters:
-            if not (turn := self._waiters.popleft().turn).done():
+            turn = self._waiters.popleft().turn
+            if not turn.done():
                 turn.set_result(True)
                 return
         self._is_taken = False
@@ -196,14 +199,21 @@ class PasswordChecks:
         attempt counts as a failure until it has succeeded.
         """
         clock = asyncio.get_running_loop().time
-        key = (source.address, password)
-        while self._due_s and next(iter(self._due_s.values())) <= clock():
+        while self._due_s:
+            oldest_due_s = next(iter(self._due_s.values()))
+            if oldest_due_s > clock():
+                break
             self._due_s.popitem(last=False)
+
+        key = (source.address, password)
         due_s = max(self._due_s.get(key, 0.0), clock())
 
         if not source.is_connected():
             raise ClientDisconnect
-        if (wait_s := due_s - clock() - (FREE_FAILURES - 1) * PAUSE_S) > 0:
+
+        burst_s = (FREE_FAILURES - 1) * PAUSE_S
+        wait_s = due_s - clock() - burst_s
+        if wait_s > 0:
             await asyncio.sleep(wait_s)
 
         self._due_s[key] = due_s + PAUSE_S
@@ -227,7 +237,8 @@ class PasswordChecks:
         finished = asyncio.Event()
 
         def matches(digest: bytes) -> bool:
-            return hmac.compare_digest(password.secret, text if password.is_plain else digest)
+            attempted = text if password.is_plain else digest
+            return hmac.compare_digest(password.secret, attempted)
 
         def finish(work: asyncio.Future[bytes]) -> None:
             finished.set()

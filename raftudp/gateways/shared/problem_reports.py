@@ -46,7 +46,8 @@ class ProblemReports:
         certificate = self._gateway.certificate
         try:
             while True:
-                await self.update(certificate.expiries if certificate else {}, time.time())
+                expiries = certificate.expiries if certificate else {}
+                await self.update(expiries, time.time())
                 await asyncio.sleep(MONITOR_INTERVAL_S)
         finally:
             if self._written:
@@ -105,10 +106,12 @@ class ProblemReports:
         if self._written is None:  # a process that was killed may have left reports
             left = await client.list(self._prefix, stale=True, timeout=WRITE_TIMEOUT_S)
             self._written = dict.fromkeys(item.key for item in left)
+
         for key in self._written.keys() - wanted.keys():
             self._written[key] = None  # the outcome may stay unknown
             await client.delete(key, timeout=WRITE_TIMEOUT_S)
             del self._written[key]
+
         for key, value in wanted.items():
             if self._written.get(key) != value:
                 self._written[key] = None

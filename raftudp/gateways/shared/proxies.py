@@ -27,20 +27,25 @@ def caller_address(request: Request, trusted: Sequence[IpNetwork]) -> str:
     address: str = (request.scope["client"] or ("",))[0]
     if not trusted:
         return address
+
     # Each proxy appends the address of its own caller. What is further left may be invented.
     hops = ",".join(request.headers.getlist("x-forwarded-for")).split(",")
     nearest = ip_address_in(address)
     while hops and nearest is not None and any(nearest in network for network in trusted):
         nearest = ip_address_in(hops.pop().strip())
-        address = address if nearest is None else str(nearest)
+        if nearest is not None:
+            address = str(nearest)
     return address
 
 
 def ip_address_in(text: str) -> IPv4Address | IPv6Address | None:
     """An IP address, which may have brackets and a port. None if the text is something else."""
-    match = _WITH_PORT.fullmatch(text)
+    if match := _WITH_PORT.fullmatch(text):
+        in_brackets, before_port = match.groups()
+        text = in_brackets or before_port or ""
+
     try:
-        address = ip_address(text if match is None else match[1] or match[2] or "")
+        address = ip_address(text)
     except ValueError:
         return None
     return getattr(address, "ipv4_mapped", None) or address

@@ -224,8 +224,11 @@ class _AllParts:
 
     def admit_blocked(self) -> None:
         """Give free memory to the waiting shares in order, until one of them still waits."""
-        while self._blocked and next(iter(self._blocked)).admit_own():
-            pass
+        while self._blocked:
+            first = next(iter(self._blocked))
+            has_admitted_all = first.admit_own()
+            if not has_admitted_all:
+                return
 
 
 class _Part(Memory):

@@ -77,9 +77,12 @@ def check_head(
     if not url.startswith(b"/") and (method, url) != ("OPTIONS", b"*"):
         if not (whole := _WHOLE_URL.fullmatch(url)):
             raise HttpError(400, "the URL is not valid: send a path that begins with /")
-        headers[:] = [each for each in headers if each[0] != b"host"] + [(b"host", whole[1])]
-        hosts = [*hosts, whole[1]]
-        url = b"/" + whole[2]
+
+        host, path = whole.groups()
+        other_headers = [(name, value) for name, value in headers if name != b"host"]
+        headers[:] = [*other_headers, (b"host", host)]
+        hosts.append(host)
+        url = b"/" + path
 
     if not all(map(_HOST.fullmatch, hosts)):
         raise HttpError(400, "Host is not valid: send a name or an address, and perhaps a port")
@@ -91,13 +94,15 @@ def head_too_large(url: bytes) -> HttpError:
     9112, section 3), otherwise 431.
     """
     text = f"URL and headers have more than {HTTP_HEAD_BYTES_MAXIMUM:,} bytes: send less"
-    return HttpError(414 if len(url) > HTTP_HEAD_BYTES_MAXIMUM else 431, text)
+    status = 414 if len(url) > HTTP_HEAD_BYTES_MAXIMUM else 431
+    return HttpError(status, text)
 
 
 def invalid_request(error: httptools.HttpParserError, *, is_in_body: bool) -> HttpError:
     """The answer to bytes that the parser has refused."""
     if isinstance(error.__context__, HttpError):  # a callback has raised it
         return error.__context__
+
     if is_in_body:
         advice = "check the size of each chunk, and end its lines with CR LF"
     elif isinstance(error, httptools.HttpParserInvalidMethodError):

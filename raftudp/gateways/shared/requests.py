@@ -44,7 +44,8 @@ async def read_body(request: Request, bytes_maximum: int) -> bytes:
     body: bytes | None = request.scope.get(BODY)
     if body is None:
         # The parser limits the number, but not its leading zeros. `int` refuses very many digits.
-        announced_bytes = int((header(request, b"content-length") or "").lstrip("0") or 0)
+        digits = header(request, b"content-length") or ""
+        announced_bytes = int(digits.lstrip("0") or 0)
         if announced_bytes > bytes_maximum:
             raise _too_large(bytes_maximum)
         body = request.scope[BODY] = await _receive_body(request, announced_bytes or bytes_maximum)
@@ -82,13 +83,15 @@ async def _receive_body(request: Request, bytes_maximum: int) -> bytes:
             raise _too_large(bytes_maximum)
 
         if len(body) > HTTP_SMALL_BYTES and state["body_memory"] is None:
-            await _wait_for_memory(request, bytes_maximum if more else len(body))
+            needed_bytes = bytes_maximum if more else len(body)
+            await _wait_for_memory(request, needed_bytes)
             timer = None
             since_bytes = len(body)
 
         # A known caller with a small body may be very slow, because it keeps nobody waiting.
         is_harmless = state["token_name"] and state["body_memory"] is None
-        if more and len(body) - since_bytes >= (1 if is_harmless else HTTP_PROGRESS_BYTES):
+        progress_bytes = 1 if is_harmless else HTTP_PROGRESS_BYTES
+        if more and len(body) - since_bytes >= progress_bytes:
             timer = None
             since_bytes = len(body)
 

@@ -41,6 +41,7 @@ class RouteTable:
                     break
             else:
                 raise HTTPException(404)
+
         if route.methods and scope["method"] not in route.methods:
             raise HTTPException(405, headers={"Allow": ", ".join(sorted(route.methods))})
         return route.app

@@ -35,7 +35,8 @@ class TokenLimits(NamedTuple):
         """The limit of a token. None means no limit. The default does not apply to the
         administrator.
         """
-        return self.by_name.get(token_name, None if token_name == ADMINISTRATOR else self.default)
+        default = None if token_name == ADMINISTRATOR else self.default
+        return self.by_name.get(token_name, default)
 
 
 NO_LIMITS: Final = TokenLimits(None, {})

@@ -66,8 +66,8 @@ class SharedReads[RequestT, ResultT]:
             self._alone.remove(request)
 
     async def _send(self, request: RequestT) -> None:
-        if self._wait_s and (earlier := self._sent.get(request)):
-            await asyncio.wait([earlier], timeout=self._wait_s)
+        if self._wait_s and request in self._sent:
+            await asyncio.wait([self._sent[request]], timeout=self._wait_s)
 
         task, callers = self._unsent.pop(request)
         self._sent[request] = task

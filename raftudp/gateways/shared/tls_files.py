@@ -46,7 +46,8 @@ def as_path(blocks: Iterable[pem.PemBlock]) -> Iterator[str]:
 
     The module `ssl` loads a key only from a path. A pipe keeps the key off the disk.
     """
-    data = "".join(block.text() for block in blocks).encode()
+    text = "".join(block.text() for block in blocks)
+    data = text.encode()
     read_end, write_end = os.pipe()
 
     def write() -> None:

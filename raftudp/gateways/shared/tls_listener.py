@@ -159,6 +159,7 @@ class TlsListener:
             self._loop.remove_reader(self._listener)
             self._listen_after(ACCEPT_PAUSE_S)
             return
+
         task = self._loop.create_task(self._connect(tcp, address[0]))
         self._handshakes.add(task)
         task.add_done_callback(self._handshakes.discard)

@@ -100,6 +100,7 @@ class Turns:
     def _begin_iteration(self) -> None:
         self._left = self._next_budget()
         self._is_renewing = False
+
         while self._waiting and self._left > 0:
             place, _, work, turn = heappop(self._waiting)
             self.place = max(self.place, place)
@@ -107,6 +108,7 @@ class Turns:
                 self._left -= work
                 self.spent += work
                 turn.set_result(None)
+
         if self._left < self._renewed_below:  # always true if pieces still wait
             self._renew_soon()
 
@@ -178,5 +180,6 @@ def pieces[T](
             yield piece, work
             piece = []
             work = 0
+
     if piece:
         yield piece, work

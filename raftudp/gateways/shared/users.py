@@ -49,13 +49,15 @@ class LoginKeys:
     def logins(self, name: str, fingerprint: bytes) -> list[str]:
         """The valid login tokens of a user, one per signing key. New logins get the first one."""
         start = f"raftudp-login.{quote(name, safe='')}."
-        return [start + _mac(key, start.encode() + fingerprint) for key in self.present()]
+        message = start.encode() + fingerprint
+        return [start + _mac(key, message) for key in self.present()]
 
     def password_ids(self, digest: bytes) -> list[str]:
         """Return the IDs that represent a password's hash in a login record, one per
         signing key.
         """
-        return [_id_of(key) + _mac(key, b"password " + digest)[:16] for key in self.present()]
+        message = b"password " + digest
+        return [_id_of(key) + _mac(key, message)[:16] for key in self.present()]
 
     def ids(self) -> tuple[str, ...]:
         """The IDs of the current signing keys. Each password ID begins with the ID of its key, and
@@ -119,15 +121,19 @@ class Users:
         """Load the users from the users file. After a ConfigurationError, the earlier ones stay."""
         if self._path is None:
             return
+
         before = self.by_name
         self.by_name = read_users_file(self._path)
         self._fingerprints.clear()
+
         for name, user in before.items():
             if user.password is not None and user.password != self._password_of(name):
                 self._retired.setdefault(name, set()).add(user.password)
+
         users = self.by_name.values()
         self.files[:] = self._path, *(one.password_file for one in users if one.password_file)
-        self.checks.keep_only({user.password for user in (*users, *before.values())})
+        old_and_new_users = (*users, *before.values())
+        self.checks.keep_only({user.password for user in old_and_new_users})
 
     def _password_of(self, name: str) -> Password | None:
         return self.by_name[name].password if name in self.by_name else None
@@ -146,24 +152,32 @@ class Users:
         """Return the user with this name, and a secret that changes when the user's logins are
         invalidated. Returns None if there is no such user with a password.
         """
-        while (user := self.by_name.get(name)) is not None and user.password is not None:
+        while True:
+            user = self.by_name.get(name)
+            if user is None or user.password is None:
+                return None
+
             known = self._fingerprints.get(name)
             if known and known.record is self._records[name] and known.keys == self.keys.present():
                 self._records.refresh_later(name, REFRESH_S)
                 return user, known.secret
-            await self._records.refresh(name, 0.0 if name in self._retired else inf)
+
+            age_s = 0.0 if name in self._retired else inf
+            await self._records.refresh(name, age_s)
             await self._end_retired(name)
+
             digest = await self.checks.digest_of(user.password)
             if self.by_name.get(name) is user:
                 self._fingerprints[name] = self._use(name, digest)
-        return None
 
     def _use(self, name: str, digest: bytes) -> _Fingerprint:
         ids = self.keys.password_ids(digest)
         endings = self._records[name].counter(ids) // 2
         self._count(name, ids, 2 * endings + 1)
+
         # Issued logins are signed with this secret, so another form would end them all.
-        secret = hash_of(f"{digest.hex()}.{endings}" if endings else digest.hex())
+        text = f"{digest.hex()}.{endings}" if endings else digest.hex()
+        secret = hash_of(text)
         return _Fingerprint(self._records[name], self.keys.present(), secret)
 
     def _count(self, name: str, ids: list[str], counter: int) -> None:
@@ -194,21 +208,25 @@ class Users:
             await self._end_retired(name)
         if not self._is_compared:
             # All records are taken now: later ones may be about a newer file than this gateway's.
-            for name, record in [
-                (one, self._records[one]) for one in await self._records.read_all()
-            ]:
+            names = await self._records.read_all()
+            records = [(name, self._records[name]) for name in names]
+            for name, record in records:
                 await self._end_absent(name, record)
             self._is_compared = True
 
     async def _end_absent(self, name: str, record: LoginRecord) -> None:
-        used = {
-            password: counter
-            for (password, file), counter in record.counters.items()
-            if file == self._file_id and counter % 2 and password.startswith(self.keys.ids())
-        }
-        if used and (present := self._password_of(name)) is not None:
-            for password in self.keys.password_ids(await self.checks.digest_of(present)):
+        used = {}
+        for (password, file), counter in record.counters.items():
+            is_in_use = file == self._file_id and counter % 2 == 1
+            if is_in_use and password.startswith(self.keys.ids()):
+                used[password] = counter
+
+        present = self._password_of(name)
+        if used and present is not None:
+            digest = await self.checks.digest_of(present)
+            for password in self.keys.password_ids(digest):
                 used.pop(password, None)
+
         for password, counter in used.items():
             self._count(name, [password], counter + 1)
 

@@ -92,8 +92,10 @@ class WatchedFiles:
             return False
 
         if self._seen != self._used or self.error:
-            for line in numbered(split_lists({"files": list(map(str, self._paths))})):
+            paths = list(map(str, self._paths))
+            for line in numbered(split_lists({"files": paths})):
                 self._log.info(f"{self.name}_changed", message=f"The new {what} is used.", **line)
+
         self._used = self._seen
         self.error = None
         return True
@@ -126,7 +128,9 @@ def _digest_of(path: Path) -> bytes | None:
     try:
         if not path.is_file():
             return None
-        if (found := path.stat()).st_size > HASHED_BYTES_MAXIMUM:
+
+        found = path.stat()
+        if found.st_size > HASHED_BYTES_MAXIMUM:
             return b"%d %d %d" % (found.st_ino, found.st_size, found.st_ctime_ns)
         with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").digest()

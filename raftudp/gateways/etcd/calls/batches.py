@@ -42,6 +42,7 @@ class Batches:
     async def _run(self, key: _Key) -> None:
         batch = self._open.pop(key)
         first = next(iter(batch.calls), None)
+
         token = None
         if first is not None and first.method.needs_token:
             batch.begin_check()
@@ -50,10 +51,12 @@ class Batches:
             except Exception as error:
                 for call in batch.take():
                     call.end(error)
+
         self._begin(batch.take(), token)
 
     def _begin(self, calls: list[UnaryCall], token: ValidToken | None) -> None:
         self._submissions.begin_batch()
+
         accepted = None
         for call in calls:
             self._batch_of.pop(call, None)
@@ -65,6 +68,7 @@ class Batches:
                     accepted = call.caller
                     accepted.accept(token)
             call.begin()
+
         self._submissions.submit()
 
 

@@ -251,7 +251,8 @@ class UnaryCall:
         if self._leave_batch is not None:
             self._leave_batch(self)
         if self._submitted is not None:
-            self._submitted[0].remove(self)
+            submission, _ = self._submitted
+            submission.remove(self)
         if self._writes is not None:
             self._writes.end(self, None)
         if self._change is not None:
@@ -262,7 +263,11 @@ class UnaryCall:
         self._work = 0
         self.caller.release_slot()
         self.caller.release_memory()
-        self.stream.end(ClientDisconnect() if isinstance(error, asyncio.CancelledError) else error)
+
+        if isinstance(error, asyncio.CancelledError):
+            self.stream.end(ClientDisconnect())
+        else:
+            self.stream.end(error)
 
     def _stop_running(self) -> None:
         self._limits.remove_work(self._work)

@@ -35,7 +35,8 @@ async def warn_of_all_rights(gateway: Gateway, settings: EtcdSettings) -> None:
     reported_in = None
     renewal_s = 0.0
     while True:
-        if (cluster := gateway.cluster) != reported_in or clock() >= renewal_s:
+        cluster = gateway.cluster
+        if cluster != reported_in or clock() >= renewal_s:
             with suppress(ClientError):
                 await gateway.client.put(key, b"", ttl=ANNOUNCED_S)
                 reported_in = cluster

@@ -36,7 +36,11 @@ class ConnectionWrites:
         """Note the end of a write. `outcome` is None if it was cancelled."""
         if (ended := self._running.pop(write)) is not None:
             ended.set()
-        if not self._arrivals or (revision := _revision_of_change(outcome)) is None:
+
+        if not self._arrivals:
+            return
+        revision = _revision_of_change(outcome)
+        if revision is None:
             return
 
         # An older arrival has seen all that a newer one has, so the loop usually ends at once.
@@ -106,11 +110,15 @@ class StreamArrivals:
 
     def note_received(self, end: int) -> None:
         """Note that the stream has arrived up to the position `end`."""
-        parts = self._parts
-        if parts and parts[-1][1].first_change == NO_CHANGE:
-            parts[-1] = (end, parts[-1][1])
-        elif not parts or parts[-1][0] < end:
-            parts.append((end, self._writes.add_arrival()))
+        if self._parts:
+            last_end, last_arrival = self._parts[-1]
+            if last_arrival.first_change == NO_CHANGE:
+                self._parts[-1] = (end, last_arrival)
+                return
+            if last_end >= end:
+                return
+
+        self._parts.append((end, self._writes.add_arrival()))
 
     def note_read(self, end: int) -> None:
         """Note that the request which ends at the position `end` was read."""
@@ -119,14 +127,19 @@ class StreamArrivals:
     def take(self) -> Arrival:
         """Return the arrival of the next request that was read. It is valid until the next call."""
         end = self._request_ends.pop(0)
-        while self._parts[0][0] < end:
-            self._writes.remove_arrival(self._parts.pop(0)[1])
-        return self._parts[0][1]
+        while True:
+            part_end, arrival = self._parts[0]
+            if part_end >= end:
+                return arrival
+
+            del self._parts[0]
+            self._writes.remove_arrival(arrival)
 
     def close(self) -> None:
         """Release the arrivals of a stream that has ended."""
         while self._parts:
-            self._writes.remove_arrival(self._parts.pop()[1])
+            _, arrival = self._parts.pop()
+            self._writes.remove_arrival(arrival)
 
 
 class WritesByConnection:

@@ -124,9 +124,9 @@ class EtcdCaller:
         """
         if self._reservation is not None and size_bytes <= self._reservation.size:
             return self._reservation.resize(size_bytes)
-        return size_bytes <= ETCD_UNCOUNTED_BYTES or self._reservation_for(size_bytes).resize(
-            size_bytes
-        )
+        if size_bytes <= ETCD_UNCOUNTED_BYTES:
+            return True
+        return self._reservation_for(size_bytes).resize(size_bytes)
 
     async def wait_for_memory(self, size_bytes: int) -> None:
         """Wait until `size_bytes` are reserved for the answer. The caller must discard an answer
@@ -294,10 +294,14 @@ class EtcdCaller:
         that the gateway has seen this revision.
         """
         self.shared.streams.latest.saw(revision)
+
         cluster_id, term = cluster_and_term(self.gateway.client)
         # Without a revision no replica was asked, so the term may be old. Patroni would then leave
         # this gateway, but it ignores a term of 0.
-        response = kind.FromString(_with_header(cluster_id, term if revision else 0))
+        if not revision:
+            term = 0
+
+        response = kind.FromString(_with_header(cluster_id, term))
         response.header.revision = revision
         return response
 

@@ -37,8 +37,10 @@ class LeaseRights:
         """
         now_s = time.monotonic()
         unchecked = [one for one in leases if self._permitted.get((one, prefixes), 0) <= now_s]
+
         for start in range(0, len(unchecked), CHECKS_MAXIMUM):
-            checks = (self._check(one, prefixes) for one in unchecked[start:][:CHECKS_MAXIMUM])
+            batch = unchecked[start : start + CHECKS_MAXIMUM]
+            checks = (self._check(one, prefixes) for one in batch)
             for result in await asyncio.gather(*checks, return_exceptions=True):
                 if isinstance(result, BaseException):
                     raise result
@@ -49,6 +51,8 @@ class LeaseRights:
             await self._space.check_lease(lease, prefixes, is_urgent=True)
         except LeaseNotFound:
             return
-        self._permitted[lease, prefixes] = time.monotonic() + REMEMBERED_S * (1 + lease % 97 / 97)
+
+        spread_factor = 1 + lease % 97 / 97
+        self._permitted[lease, prefixes] = time.monotonic() + REMEMBERED_S * spread_factor
         if len(self._permitted) > REMEMBERED_MAXIMUM:
             self._permitted.popitem(last=False)

@@ -127,6 +127,7 @@ class LockQueue(FeedReader):
         changed = asyncio.Event()
         waiters = self._waiters.setdefault(place.key, set())
         waiters.add(changed)
+
         try:
             while self.revision < place.create_revision or (
                 place in self._places and place != self._places.first
@@ -198,7 +199,10 @@ class LockQueue(FeedReader):
         while not (self.is_in_feed or self.is_stopped):
             await asyncio.sleep(pause_s)
             try:
-                pause_s = await (self._read_changes() if has_keys else self._read_keys())
+                if has_keys:
+                    pause_s = await self._read_changes()
+                else:
+                    pause_s = await self._read_keys()
                 has_keys = True
             except Compacted:
                 has_keys = False
@@ -251,6 +255,7 @@ class KeyQueues:
         if (queue := self._queues.get(name)) is None:
             queue = self._queues[name] = LockQueue(self, prefix)
         self._user_counts[queue] += 1
+
         try:
             yield queue
         finally:

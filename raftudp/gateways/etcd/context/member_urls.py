@@ -97,14 +97,11 @@ class MemberUrls:
         ips = await self._ips_of(host)
         announced = self._announced
         # Go's client may name its first endpoint in the calls to all others.
-        named = [
-            one
-            for one in announced
-            if one.port == port and (one.ip in ips or host == one.machine.lower())
-        ]
+        on_port = [one for one in announced if one.port == port]
+        named = [one for one in on_port if one.ip in ips or host == one.machine.lower()]
         is_local = bool(ips) and all(map(is_loopback, ips))
         if is_local and not named:
-            named = [one for one in announced if (one.machine, one.port) == (self._machine, port)]
+            named = [one for one in on_port if one.machine == self._machine]
         if ips and not named:
             return [used_url]  # the URL is that of a proxy, which stands for all gateways
 
@@ -120,13 +117,17 @@ class MemberUrls:
         """The IP addresses of a host; empty if they are not known."""
         if (ip := ip_address_in(host)) is not None:
             return [str(ip)]
-        if (now_s := asyncio.get_running_loop().time()) >= self._look_ups_end_s:
+
+        now_s = asyncio.get_running_loop().time()
+        if now_s >= self._look_ups_end_s:
             self._look_ups = {}
             self._look_ups_end_s = now_s + NAMES_S
+
         if host not in self._look_ups:
             if len(self._look_ups) >= NAMES_MAXIMUM:
                 return []
             self._look_ups[host] = asyncio.create_task(asyncio.to_thread(look_up, host))
+
         done, _ = await asyncio.wait([self._look_ups[host]], timeout=PATIENCE_S)
         return done.pop().result() if done else []
 
@@ -162,6 +163,7 @@ class MemberUrls:
     async def _announce(self, listen: HostPort, cluster: str) -> None:
         gateway = self._gateway
         file = self._gateway.settings.tls_certificate_file
+
         ip = await asyncio.to_thread(own_ip, listen.host, list(gateway.statuses))
         host = await asyncio.to_thread(certified_host, file, ip) if ip and file else ip
         if not (ip and host):
@@ -169,7 +171,9 @@ class MemberUrls:
                 gateway.log.info("etcd_not_announced", message=_NOT_ANNOUNCED, address=ip)
             self._was_told = True
             return
-        url = f"{'https' if file else 'http'}://{HostPort(host, listen.port)}"
+
+        scheme = "https" if file else "http"
+        url = f"{scheme}://{HostPort(host, listen.port)}"
         own = Announcement(url, ip, listen.port, self._machine, cluster)
         key = ETCD_GATEWAY_PREFIX + f"{self._machine}/{HostPort(ip, listen.port)}".encode()
         await gateway.client.put(key, json.dumps(own._asdict()), ttl=ANNOUNCED_S)
@@ -180,7 +184,9 @@ class MemberUrls:
         for item in await client.list(ETCD_GATEWAY_PREFIX, stale=stale):
             with suppress(ValueError, LookupError, TypeError):  # skip the format of a later version
                 fields = json.loads(item.value)
-                announced.append(Announcement(*(fields[name] for name in Announcement._fields)))
+                values = [fields[name] for name in Announcement._fields]
+                announced.append(Announcement(*values))
+
         cluster = (client.cluster_id or b"").hex()
         self._announced = [one for one in announced if one.cluster == cluster]
 
@@ -191,7 +197,9 @@ def look_up(host: str) -> list[str]:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except OSError, UnicodeError:
         return []
-    return list(dict.fromkeys(str(each[4][0]) for each in found))
+
+    ips = [str(address[0]) for *_, address in found]
+    return list(dict.fromkeys(ips))
 
 
 def own_ip(listen_host: str, replicas: Iterable[str]) -> str | None:
@@ -201,13 +209,16 @@ def own_ip(listen_host: str, replicas: Iterable[str]) -> str | None:
     """
     if listen_host not in ("0.0.0.0", "::"):  # noqa: S104  # it binds nothing
         return next(iter(look_up(listen_host)), None)
+
     found = []
     for replica in replicas:
-        for ip in look_up(replica.rpartition(":")[0].strip("[]")):
+        replica_host = replica.rpartition(":")[0].strip("[]")
+        for ip in look_up(replica_host):
             family = socket.AF_INET6 if ":" in ip else socket.AF_INET
             with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
                 probe.connect((ip, 1))
                 found.append(probe.getsockname()[0])
+
     is_ipv4 = listen_host != "::"
     return min(found, key=lambda ip: (is_loopback(ip), is_ipv4 and ":" in ip), default=None)
 
@@ -237,7 +248,8 @@ def certified_host(certificate_file: Path, ip: str) -> str | None:
     for name in [name.replace("*", short, 1) for name in names]:
         ips = look_up(name)
         # Debian resolves a machine's own name to a loopback address, but only on that machine.
-        is_own_name = name.partition(".")[0] == short and ips and all(map(is_loopback, ips))
+        is_local = bool(ips) and all(map(is_loopback, ips))
+        is_own_name = is_local and name.partition(".")[0] == short
         if ip in ips or is_own_name:
             address_counts[name] = len(ips)
     return min(address_counts, key=address_counts.__getitem__, default=None)

@@ -51,7 +51,11 @@ class OpenStream:
 
     def _task_ended(self, task: asyncio.Task[None]) -> None:
         self._tasks.remove(task)
-        if not task.cancelled() and (error := task.exception()) is not None:
+        if task.cancelled():
+            return
+
+        error = task.exception()
+        if error is not None:
             self.end(error)
 
     def end(self, error: BaseException | None = None) -> None:
@@ -181,7 +185,8 @@ class OpenStreams:
             await self.latest.wait_until_late()
             if self._is_cut_off():
                 while self._impatient:
-                    self._impatient.pop().reschedule(asyncio.get_running_loop().time())
+                    timeout = self._impatient.pop()
+                    timeout.reschedule(asyncio.get_running_loop().time())
             await self._gateway.readiness_checked.wait()
 
     def _is_cut_off(self) -> bool:

@@ -90,6 +90,7 @@ class CatchUps:
         name = self._client.cluster_id, missing
         if (batch := self._unsent.get(name)) is not None:
             return batch
+
         read = self._running.setdefault(name, _Read())
         async with read.lock:
             if read.batch is None:

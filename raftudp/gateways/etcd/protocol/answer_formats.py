@@ -136,10 +136,15 @@ class _Json(Format):
 
     def items(self, _field: Field, keys: tuple[bytes, ...], records: tuple[bytes, ...], /) -> bytes:
         items = list(map(json_item, map(fields_in, keys, records, strict=True)))
-        return _SEPARATOR + memoryview(msgspec.json.encode(items))[1:-1] if items else b""
+        if not items:
+            return b""
+
+        array = memoryview(msgspec.json.encode(items))
+        return _SEPARATOR + array[1:-1]
 
     def elements(self, field: Field, message: Proto) -> bytes:
-        return _SEPARATOR + compact_json(fields_of(message)[field.name])[1:-1].encode()
+        array = compact_json(fields_of(message)[field.name])
+        return _SEPARATOR + array[1:-1].encode()
 
     def nested(self, _field: Field, message: Parts, /) -> Parts:
         return [_SEPARATOR, *message]

@@ -176,4 +176,8 @@ def etcd_error(error: ClientError | HttpError) -> EtcdError:
         return EtcdError(*NO_LEADER)
     if isinstance(error, NotDone) and error.is_overload:
         return EtcdError(*TOO_MANY_REQUESTS)
-    return EtcdError(*next((one for kind, one in _REFUSALS if isinstance(error, kind)), TIMED_OUT))
+
+    for kind, failure in _REFUSALS:
+        if isinstance(error, kind):
+            return EtcdError(*failure)
+    return EtcdError(*TIMED_OUT)

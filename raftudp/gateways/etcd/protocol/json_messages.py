@@ -7,7 +7,7 @@ base64, takes `true` or 1.5 for an enum, rounds large numbers, and keeps the las
 import json
 import re
 from binascii import a2b_base64, b2a_base64
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from decimal import Decimal
 from functools import cache, partial
 from typing import Any, Final, NamedTuple, NoReturn
@@ -18,6 +18,7 @@ from raftudp.gateways.etcd.protocol.messages import Proto
 
 DEPTH_MAXIMUM: Final = 100
 """Maximum nesting depth of messages, as in protobuf's binary form."""
+_ENUM_NUMBERS: Final = range(-(2**31), 2**31)
 _NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?")
 _FROM_URL_ALPHABET: Final = str.maketrans("-_+/", "+/!!")
 
@@ -135,17 +136,23 @@ def _plain(kind: type, description: str, value: object) -> object:
 
 def _integer(valid: range, value: object) -> int:
     """Parse an integer. It may have quotation marks, and any form of a JSON number."""
+    lowest = valid[0]
+    highest = valid[-1]
+
     if type(value) is str and _NUMBER.fullmatch(value):
         value = _decimal(value)
-    if type(value) is Decimal and valid[0] <= value <= valid[-1] and value == int(value):
+    if type(value) is Decimal and lowest <= value <= highest and value == int(value):
         value = int(value)
+
     if type(value) is not int or value not in valid:
-        raise ValueError(f"must be an integer from {valid[0]} to {valid[-1]}")
+        raise ValueError(f"must be an integer from {lowest} to {highest}")
     return value
 
 
 def _enum(numbers: dict[str, int], value: object) -> int | None:
-    return numbers.get(value) if type(value) is str else _integer(range(-(2**31), 2**31), value)
+    if type(value) is str:
+        return numbers.get(value)
+    return _integer(_ENUM_NUMBERS, value)
 
 
 def _bytes(value: object) -> bytes:
@@ -157,9 +164,12 @@ def _bytes(value: object) -> bytes:
         digits = text.removesuffix("=").removesuffix("=")
         if "-" in digits or "_" in digits:
             digits = digits.translate(_FROM_URL_ALPHABET)
-        if "=" not in digits and (len(digits) == len(text) or len(text) % 4 == 0):
+
+        has_valid_padding = len(digits) == len(text) or len(text) % 4 == 0
+        if has_valid_padding and "=" not in digits:
+            padding = "=" * (-len(digits) % 4)
             try:
-                return a2b_base64(digits + "=" * (-len(digits) % 4), strict_mode=True)
+                return a2b_base64(digits + padding, strict_mode=True)
             except ValueError:
                 pass
     raise ValueError("is not base64. Encode it, for example with `base64`")
@@ -190,7 +200,13 @@ def _writer(field: FieldDescriptor) -> tuple[str, Callable[[Any], object]]:
             field.TYPE_UINT32: int,
         }
         write = others.get(field.type, str)  # integers of 64 bits are strings too
-    return field.name, (lambda values: list(map(write, values))) if field.is_repeated else write
+
+    def write_all(values: Iterable[Any]) -> list[object]:
+        return list(map(write, values))
+
+    if field.is_repeated:
+        return field.name, write_all
+    return field.name, write
 
 
 def _name_or_number(names: dict[int, str], number: int) -> str | int:

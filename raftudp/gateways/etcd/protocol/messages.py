@@ -156,10 +156,12 @@ def _classes() -> dict[str, Any]:
         enum = file.message_type.add(name=name).enum_type.add(name=name)
         for number, value in enumerate(values.split()):
             enum.value.add(name=value, number=number)
+
     for name, fields in _MESSAGES.items():
         message = file.message_type.add(name=name)
         for field in filter(None, fields.split(",")):
             _add_field(message, field)
+
     pool = descriptor_pool.DescriptorPool()  # a program may have etcd's own classes too
     described = pool.AddSerializedFile(file.SerializeToString()).message_types_by_name
     return {name: message_factory.GetMessageClass(described[name]) for name in described}

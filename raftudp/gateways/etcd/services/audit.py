@@ -27,7 +27,10 @@ def change_of(operation: Operation, parts: Iterable[Compare | Step]) -> AuditedC
             if part.end:
                 keys.append(part.end[:KEY_BYTES_MAXIMUM])
                 leases.append(0)
-    return (operation, tuple(keys), size_bytes, tuple(leases)) if keys else None
+
+    if not keys:
+        return None
+    return operation, tuple(keys), size_bytes, tuple(leases)
 
 
 def note_outcomes(caller: EtcdCaller, txn: Txn, outcomes: Iterable[bool]) -> None:
@@ -35,7 +38,8 @@ def note_outcomes(caller: EtcdCaller, txn: Txn, outcomes: Iterable[bool]) -> Non
     of `txn` that were executed.
     """
     remaining = iter(outcomes)
-    executed = change_of(Operation.TRANSACTION, txn.steps(lambda _: next(remaining)))
+    steps = txn.steps(lambda _: next(remaining))
+    executed = change_of(Operation.TRANSACTION, steps)
     if executed is None:
         caller.known.note_executed((), 0, ())
         return

@@ -41,9 +41,15 @@ async def _ask_replica(caller: EtcdCaller) -> _Replica:
     if not answers:
         return _Replica(None, Measurements())
 
-    address, answer = max(answers.items(), key=lambda one: (one[1].role == LEADER, one[1].term))
-    diagnosis = (await client.ask_diagnosis([address])).get(address)
-    return _Replica(answer if answer.role == LEADER else None, measurements_of(diagnosis))
+    def rank(address: str) -> tuple[bool, int]:
+        return answers[address].role == LEADER, answers[address].term
+
+    address = max(answers, key=rank)
+    answer = answers[address]
+    leader_status = answer if answer.role == LEADER else None
+
+    diagnoses = await client.ask_diagnosis([address])
+    return _Replica(leader_status, measurements_of(diagnoses.get(address)))
 
 
 async def list_members(caller: EtcdCaller, _request: Proto) -> Proto:

@@ -75,7 +75,8 @@ def read_range(caller: EtcdCaller, request: Proto) -> Plan | Later:
 
 def _key_found(caller: EtcdCaller, wanted: Range, stale: bool, outcome: Value) -> Proto | Later:
     result = caller.space.range_result(wanted, outcome)
-    if isinstance(response := _key_response(caller, result), int):
+    response = _key_response(caller, result)
+    if isinstance(response, int):
         return Later(_read_key, caller, wanted, stale, response)
     return response
 
@@ -112,10 +113,12 @@ def put(caller: EtcdCaller, request: Proto) -> Plan:
     value = request.value
     lease = request.lease
     change = Operation.PUT, (key,), len(key) + len(value), (lease,)
+
     has_options = lease or request.prev_kv or request.ignore_value or request.ignore_lease
     if has_options or not USER_KEYS.shows(key):
         steps = _put(request)
         return _plan(caller, Txn((), steps), request, _permit(caller, steps), change)
+
     caller.require_write_right(key, b"")
     return Plan(PlainPut(key, value), partial(_written, caller), change)
 
@@ -149,10 +152,19 @@ def transact(caller: EtcdCaller, request: Proto) -> Plan | Later:
     count = _count_parts(request, caller.shared.settings.operations_maximum)
     if count > SMALL_TRANSACTION_PARTS:
         return Later(_transact_large, caller, request, PART_WORK * count)
+
     earlier: _Earlier = {}
     txn, within, change = _checked(caller, request, earlier)
-    if earlier or (is_long(txn) if change is None else kubernetes_compactor.KEY in change[1]):
-        return Later(_transact_in_steps, caller, request, 0)
+    if earlier:
+        needs_steps = True
+    elif change is None:
+        needs_steps = is_long(txn)
+    else:
+        _, written_keys, _, _ = change
+        needs_steps = kubernetes_compactor.KEY in written_keys
+
+    if needs_steps:
+        return Later(_transact_in_steps, caller, request, step_work=0)
     return _plan(caller, txn, request, within, change)
 
 
@@ -264,7 +276,8 @@ def _put(request: Proto) -> tuple[Step, ...]:
 
 
 def _delete(request: Proto) -> tuple[Step, ...]:
-    step = DeleteRange(*ranges.bounds(key_of(request), request.range_end))
+    key, end = ranges.bounds(key_of(request), request.range_end)
+    step = DeleteRange(key, end)
     return (commands.GetRange(*step), step) if request.prev_kv else (step,)
 
 
@@ -320,11 +333,10 @@ def _count_parts(request: Proto, room: int) -> int:
 def _transaction(request: Proto, earlier: _Earlier) -> Txn:
     """Convert a TxnRequest, with its nested transactions, to a `Txn`."""
     # A slice of a repeated field is a list. Iterating over the field itself takes longer.
-    return Txn(
-        tuple(map(_comparison, request.compare[:])),
-        tuple([step for each in request.success[:] for step in _steps(each, earlier)]),
-        tuple([step for each in request.failure[:] for step in _steps(each, earlier)]),
-    )
+    comparisons = tuple(map(_comparison, request.compare[:]))
+    success = [step for each in request.success[:] for step in _steps(each, earlier)]
+    failure = [step for each in request.failure[:] for step in _steps(each, earlier)]
+    return Txn(comparisons, tuple(success), tuple(failure))
 
 
 def _steps(request: Proto, earlier: _Earlier) -> tuple[Step | Txn, ...]:
@@ -352,16 +364,19 @@ def _refuse_duplicates(parts: Sequence[Step | Txn]) -> tuple[set[bytes], list[De
     deletes = [part for part in parts if isinstance(part, DeleteRange)]
 
     def add(keys: set[bytes]) -> None:
-        if keys & puts or (keys and deletes and _deletes_any(deletes, sorted(keys))):
+        if keys & puts:
+            raise EtcdError(*failures.DUPLICATE_KEY)
+        if keys and deletes and _deletes_any(deletes, sorted(keys)):
             raise EtcdError(*failures.DUPLICATE_KEY)
         puts.update(keys)
 
     for part in parts:
         if isinstance(part, Txn):
-            one = _refuse_duplicates(part.success)
-            other = _refuse_duplicates(part.failure)
-            add(one[0] | other[0])  # only one branch runs, so both may put the same key
-            deletes += one[1] + other[1]
+            success_puts, success_deletes = _refuse_duplicates(part.success)
+            failure_puts, failure_deletes = _refuse_duplicates(part.failure)
+            add(success_puts | failure_puts)  # only one branch runs, so both may put the same key
+            deletes += success_deletes + failure_deletes
+
     own = [part.key for part in parts if isinstance(part, PutKey)]
     if len(set(own)) < len(own):
         raise EtcdError(*failures.DUPLICATE_KEY)
@@ -372,7 +387,12 @@ def _refuse_duplicates(parts: Sequence[Step | Txn]) -> tuple[set[bytes], list[De
 def _deletes_any(deletes: Sequence[DeleteRange], sorted_keys: Sequence[bytes]) -> bool:
     for start, end in deletes:
         at = bisect_left(sorted_keys, start)
-        if at < len(sorted_keys) and (sorted_keys[at] < end if end else sorted_keys[at] == start):
+        if at == len(sorted_keys):
+            continue
+
+        nearest = sorted_keys[at]
+        is_deleted = nearest < end if end else nearest == start
+        if is_deleted:
             return True
     return False
 

@@ -99,6 +99,7 @@ class LargeAnswer:
         """
         self._size_bytes += more_bytes
         wanted = self._size_bytes + expected_bytes
+
         if self._size_bytes > self._maximum:
             self._needed_bytes = wanted
         elif wanted > self._maximum and not self._was_measured:
@@ -109,6 +110,7 @@ class LargeAnswer:
             if wanted > reservation.size and not reservation.resize(wanted):
                 if self._size_bytes > reservation.size:
                     self._needed_bytes = wanted
+
         return not self._needed_bytes
 
     def remove(self, size_bytes: int) -> None:
@@ -155,11 +157,15 @@ class AnswerKeys:
         total, keys, _ = page
         if not keys:
             return True
+
         part = self._encode(page)
         self._parts.append(part)
+
         left = min(total, self._wanted.limit - self._count) if self._wanted.limit else total
         self._count += len(keys)
-        return self._grow(len(part), (left - len(keys)) * len(part) // len(keys))
+        later_keys = left - len(keys)
+        expected_bytes = later_keys * len(part) // len(keys)
+        return self._grow(len(part), expected_bytes)
 
     def _encode(self, page: Page) -> bytes:
         if self._shared is not None and page is self._shared.first.page:
@@ -231,8 +237,10 @@ class SortedKeys(AnswerKeys):
             size_bytes = 0
             while items and len(keys) < PIECE_WORK and size_bytes < LIST_BYTES_MAXIMUM:
                 item = items.pop()
+                if wanted.keys_only:
+                    item = item._replace(value=b"")
                 keys.append(item.key)
-                records.append(record_of(0, item._replace(value=b"") if wanted.keys_only else item))
+                records.append(record_of(0, item))
                 size_bytes += len(item.key) + len(records[-1])
 
             self._parts.append(self._answer.format.items(self._field, tuple(keys), tuple(records)))

@@ -100,7 +100,11 @@ async def proclaim(caller: EtcdCaller, request: Proto) -> Proto:
     """Election.Proclaim: replace the value of the leader's key. Fails if that key was deleted."""
     is_leader = _leader_test(caller, request)
     leader = request.leader
-    put = PutKey(leader.key, request.value, leader.lease or await _grant(caller, new_lease_id()))
+    lease = leader.lease
+    if not lease:
+        lease = await _grant(caller, new_lease_id())
+
+    put = PutKey(leader.key, request.value, lease)
     await caller.known.wait_for_log()
     result = await _write(caller, Operation.PROCLAIM, put, Txn((is_leader,), (put,)))
     if not result.outcomes[0]:
@@ -133,7 +137,8 @@ async def read_leader(caller: EtcdCaller, request: Proto) -> Proto:
 
             item, revision = await _read(caller, first)
             if item is not None:
-                if caller.reserve(size_bytes := len(item.value)):
+                size_bytes = len(item.value)
+                if caller.reserve(size_bytes):
                     return _leader_response(caller, item, revision)
                 del item
                 await caller.wait_for_memory(size_bytes)
@@ -143,7 +148,8 @@ async def read_leader(caller: EtcdCaller, request: Proto) -> Proto:
 async def observe(caller: EtcdCaller, stream: MessageStream) -> None:
     """Election.Observe: stream the election's current leader, and its later changes."""
     requests = await stream.receive()
-    prefix = _prefix_of(caller, requests[0].name if requests else b"")
+    name = requests[0].name if requests else b""
+    prefix = _prefix_of(caller, name)
     del requests
     stream.release_requests()
 
@@ -173,6 +179,7 @@ async def _send_leader(
     """
     sent_key, sent_revision = sent
     unsent = caller.shared.unsent_events.part_of(caller.share)
+
     while True:
         async with unsent.turn_to_read() as has_room:
             item, revision = await _read_with_patience(caller, first, revision)
@@ -230,11 +237,13 @@ async def _wait_until_first(
         entry = entering.result()
         if entry.is_alone:
             return entry.item, entry.item.mod_revision
+
         await _as_stream(caller, caller.shared.lock_queues.wait_for_turn(prefix, entry.place))
         await caller.share.take(CALL_WORK)
         await caller.confirm()
         caller.require_write_right(entry.item.key, b"")
         item, revision = await _read(caller, entry.place)  # the queue may be behind
+
     if item is None:
         raise EtcdError(*failures.SESSION_EXPIRED)
     return entry.item, revision
@@ -263,7 +272,8 @@ async def _enter(caller: EtcdCaller, operation: Operation, prefix: bytes, put: P
     own = commands.GetRange(put.key, keys_only=True)
     count = commands.GetRange(prefix, prefix_end(prefix), 0)
     result = await _write(caller, operation, put, Txn((), (put, own, count)))
-    return _Entry(result.steps[1].items[0], result.steps[2].total == 1)
+    _, own_read, count_read = result.steps
+    return _Entry(own_read.items[0], is_alone=count_read.total == 1)
 
 
 async def _leave(caller: EtcdCaller, prefix: bytes, entering: asyncio.Task[_Entry]) -> None:

@@ -191,8 +191,11 @@ class _ResponseBuilder:
             kind, parts_of = _RESPONSES[type(inner_request)]
             inner = kind()
             inner.header.revision = 0
-            parts = self._format.nested(field, await parts_of(self, inner, inner_request))
-            elements += self._format.nested(_STEPS, self._format.whole(_NOTHING, field, parts))
+
+            inner_parts = await parts_of(self, inner, inner_request)
+            choice_parts = self._format.nested(field, inner_parts)
+            operation_parts = self._format.whole(_NOTHING, field, choice_parts)
+            elements += self._format.nested(_STEPS, operation_parts)
 
         return self._format.whole(response, _STEPS, elements)
 
@@ -209,11 +212,13 @@ class _ResponseBuilder:
     async def range(self, response: Proto, request: Proto) -> Parts:
         wanted = range_of(request)
         response.header.revision = next(self._steps).revision
+
         read = next(self._reads)
         first = next(self._pages, None)
         if wanted.revision:  # the command can't read at an earlier revision
             read = ReadRange(ranges.fetch_of(wanted), wanted.revision, 0)
             first = None
+
         keys = keys_for(self._answer, _KVS, wanted)
         total = await self._answer.caller.space.read_rest(keys, read, first)
         return await _range_parts(self._answer, response, keys, total)
@@ -223,7 +228,8 @@ class _ResponseBuilder:
         keys = AnswerKeys(self._answer, field, _ALL)
         space = self._answer.caller.space
         total = await space.read_rest(keys, next(self._reads), next(self._pages, None))
-        return (await keys.finish(total))[0]
+        parts, _ = await keys.finish(total)
+        return parts
 
 
 _RESPONSES: Final[

@@ -60,7 +60,8 @@ class _ResponseBuilder:
 
     def txn(self, response: Proto, request: Proto) -> None:
         response.succeeded = succeeded = next(self._outcomes)
-        for each in (request.success if succeeded else request.failure)[:]:
+        branch = request.success if succeeded else request.failure
+        for each in branch[:]:
             inner = response.responses.add()
             match each.WhichOneof("choice"):
                 case "request_put":

@@ -110,8 +110,11 @@ class SharedResponse:
 
 
 async def _encode_all(batch: Batch, after: int, form: Form, share: Share) -> list[Events]:
+    work_factor = MESSAGE_WORK if form.is_json else 1
+
     def work_of_change(numbered: tuple[int, KeyChange]) -> int:
-        return work_of(bytes_of(numbered[1]), 2) * (MESSAGE_WORK if form.is_json else 1)
+        _, change = numbered
+        return work_of(bytes_of(change), 2) * work_factor
 
     fragments: list[list[bytes]] = []
     size = 0
@@ -121,6 +124,7 @@ async def _encode_all(batch: Batch, after: int, form: Form, share: Share) -> lis
     for piece, work in pieces(enumerate(batch.changes), work_of_change):
         if work > MESSAGE_WORK:
             await share.take(work)
+
         for number, change in piece:
             before = None
             if form.with_previous:
@@ -128,9 +132,11 @@ async def _encode_all(batch: Batch, after: int, form: Form, share: Share) -> lis
             is_wanted = form.with_deletions if change.value is None else form.with_puts
             if change.revision <= after or not is_wanted:
                 continue
+
             encodings = batch.encodings[number]
             if (event := encodings.get(encoding)) is None:
                 event = encodings[encoding] = encode_event(change, before, is_json=form.is_json)
+
             if not fragments or (form.in_fragments and size >= FRAGMENT_BYTES):
                 fragments.append([])
                 size = 0
@@ -138,6 +144,7 @@ async def _encode_all(batch: Batch, after: int, form: Form, share: Share) -> lis
                 fragments[-1].append(b",")
             fragments[-1].append(event)
             size += len(event)
+
     return list(map(_as_events, fragments))
 
 
@@ -149,7 +156,10 @@ def _as_events(parts: list[bytes]) -> Events:
 def _joined(parts: list[bytes]) -> Iterator[bytes]:
     for is_large, run in groupby(parts, lambda part: len(part) >= LARGE_BYTES):
         neighbours = list(run)
-        yield from neighbours if is_large else [b"".join(neighbours)]
+        if is_large:
+            yield from neighbours
+        else:
+            yield b"".join(neighbours)
 
 
 class _JsonEvent(msgspec.Struct, omit_defaults=True, kw_only=True, gc=False):

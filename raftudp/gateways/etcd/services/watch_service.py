@@ -69,7 +69,8 @@ class _Watch(FeedReader):
     def __init__(
         self, watches: _Watches, watch_id: int, key_range: KeyRange, request: Proto, current: int
     ) -> None:
-        after = start - 1 if (start := request.start_revision) else current
+        start = request.start_revision
+        after = start - 1 if start else current
         super().__init__(watches.feed, key_range, after)
         self._watches = watches
         self._outbox = watches.outbox
@@ -168,6 +169,7 @@ class _Watches:
         """
         is_recent = time.monotonic() < self._burst_ends_s
         self._settled = None
+
         for request in requests:
             await self.caller.share.take(2 * MESSAGE_WORK)
             if self.outbox.room_bytes <= 0:
@@ -370,6 +372,7 @@ class _Watches:
                 if self._running and not others and self.feed.revision >= wanted:
                     self.outbox.post(watch_response(self.caller, NO_WATCH, self.feed.revision))
                     break
+
                 await self.feed.advanced.wait()
                 for each in others:  # each join wakes this task, so check one watch at a time
                     while not (each.is_current or each.is_stopped):
@@ -379,6 +382,7 @@ class _Watches:
     async def _notify_of_progress(self) -> None:
         while True:
             await asyncio.sleep(PROGRESS_INTERVAL_S)
+
             wanting = [each for each in self._running.values() if each.wants_progress]
             for piece, work in pieces(wanting, lambda _: MESSAGE_WORK):
                 await self.caller.share.take(work)

@@ -14,4 +14,8 @@ _UNITS_S: Final = {b"H": 3_600, b"M": 60, b"S": 1, b"m": 1e-3, b"u": 1e-6, b"n":
 def seconds_of(timeout: bytes) -> float | None:
     """The seconds in a header `grpc-timeout`; None if the value is not valid."""
     parts = _TIMEOUT.fullmatch(timeout)
-    return None if parts is None else int(parts[1]) * _UNITS_S[parts[2]]
+    if parts is None:
+        return None
+
+    digits, unit = parts.groups()
+    return int(digits) * _UNITS_S[unit]

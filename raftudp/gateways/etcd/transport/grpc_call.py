@@ -45,7 +45,8 @@ _PREFIX: Final = struct.Struct(">BI")
 """The prefix of each message: whether it is compressed, and its length."""
 _CONTENT_TYPE: Final = re.compile(rb"application/grpc([+;].*)?", re.IGNORECASE)
 _ZLIB_FORMATS: Final = {b"gzip": 16 + zlib.MAX_WBITS, b"deflate": zlib.MAX_WBITS}
-_GRPC: Final = (b"content-type", b"application/grpc")
+_GRPC_TYPE: Final = b"application/grpc"
+_GRPC: Final = (b"content-type", _GRPC_TYPE)
 _ENCODINGS: Final = (b"grpc-accept-encoding", b"identity,deflate,gzip")
 _HEADERS: Final = encode([(b":status", b"200"), _GRPC])
 _OK: Final = encode([(b"grpc-status", b"0")])
@@ -114,7 +115,7 @@ class GrpcCall(StreamCall):
         invalid headers or an expired deadline is refused.
         """
         headers = self.headers
-        if headers[b":method"] != b"POST" or headers.get(b"content-type") != _GRPC[1]:
+        if headers[b":method"] != b"POST" or headers.get(b"content-type") != _GRPC_TYPE:
             self._refuse_other_protocols()
         if b"grpc-timeout" in headers and not self._stream.is_closed:
             self._timer = self._start_timer(headers[b"grpc-timeout"])
@@ -196,6 +197,7 @@ class GrpcCall(StreamCall):
         if (timeout_s := seconds_of(timeout)) is None:
             self._finish(EtcdError(Code.INTERNAL, INVALID_TIMEOUT), b"400")
             return None
+
         loop = self._socket.loop
         self._deadline_s = self._stream.opened_s + timeout_s
         left_s = self._deadline_s - loop.time()
@@ -326,7 +328,8 @@ class GrpcCall(StreamCall):
             text = f"grpc: received message larger than max ({length} vs. {maximum})"
             raise EtcdError(Code.RESOURCE_EXHAUSTED, text)
         if length > HTTP_SMALL_BYTES:
-            await self._hold(maximum if is_compressed else length)
+            held_bytes = maximum if is_compressed else length
+            await self._hold(held_bytes)
         await self._wait_for_size(_PREFIX.size + length)
 
     async def _wait_for_size(self, size_bytes: int) -> None:
@@ -342,6 +345,7 @@ class GrpcCall(StreamCall):
                         await self._wait_for_bytes(max(size_bytes, DEFAULT_WINDOW_BYTES))
             except TimeoutError:
                 raise EtcdError(Code.DEADLINE_EXCEEDED, "raftudp: the request stalled") from None
+
             if stream.has_all and len(stream.received) < size_bytes:
                 if stream.received:
                     raise EtcdError(Code.INTERNAL, "unexpected EOF")

@@ -110,6 +110,7 @@ class Http2Request(StreamCall):
                 stream.received.clear()
                 self._acknowledge()
                 return {"type": "http.request", "body": part, "more_body": not stream.has_all}
+
             if self._may_continue and not stream.has_all:
                 self._may_continue = False
                 self._http2.send_headers(stream, _CONTINUE)
@@ -123,11 +124,10 @@ class Http2Request(StreamCall):
         # An answer before the end of its request is followed by a reset, and curl then shows only
         # that. A body without a length may be a stream, which never ends.
         stream = self._stream
-        if (
-            self._may_continue
-            or not 0 < (stream.head.body_bytes or 0) <= HTTP_DISCARDED_BYTES_MAXIMUM
-        ):
+        announced_bytes = stream.head.body_bytes or 0
+        if self._may_continue or not 0 < announced_bytes <= HTTP_DISCARDED_BYTES_MAXIMUM:
             return
+
         with suppress(TimeoutError):
             async with asyncio.timeout(DISCARD_S):
                 while not (stream.has_all or stream.is_closed):
@@ -146,7 +146,8 @@ class Http2Request(StreamCall):
             self._http2.send_headers(stream, encode(fields))
             return
 
-        if (body := message.get("body")) and stream.head.by_name[b":method"] != b"HEAD":
+        body = message.get("body")
+        if body and stream.head.by_name[b":method"] != b"HEAD":
             self._http2.send_data(stream, [body], len(body))
             await self._wait_until_sent()
         if not message.get("more_body"):

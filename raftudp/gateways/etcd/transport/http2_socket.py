@@ -227,7 +227,8 @@ class Http2Socket:
         turns = self._connection.urgent_share.turns
         while self._parsing is None and self._can_parse():
             if turns.take_now(0):  # this only asks, because the cost is not known yet
-                turns.take_now(self._parse())
+                work = self._parse()
+                turns.take_now(work)
             else:
                 self._parsing = self.loop.create_task(self._parse_in_turns())
         self._control_reading()
@@ -344,7 +345,8 @@ class Http2Socket:
 
         for other, each in stalled.items():
             # Go's client resumes its watches after an internal error, but not after a cancel.
-            self.http2.reset(other, Reason.INTERNAL_ERROR if each.is_lasting else Reason.CANCEL)
+            reason = Reason.INTERNAL_ERROR if each.is_lasting else Reason.CANCEL
+            self.http2.reset(other, reason)
             self.remove(other)
             each.abandon()
         self._on_stall()
@@ -427,10 +429,9 @@ class Http2Socket:
         self._has_stopped_writing = True
         reason, text = self.http2.closed_for
         if reason is not Reason.NO_ERROR:
-            self._connection.report_end(
-                CloseReason.FLOOD if reason is Reason.ENHANCE_YOUR_CALM else CloseReason.PROTOCOL,
-                f"HTTP/2 {reason.name}: {text}",
-            )
+            is_flood = reason is Reason.ENHANCE_YOUR_CALM
+            close_reason = CloseReason.FLOOD if is_flood else CloseReason.PROTOCOL
+            self._connection.report_end(close_reason, f"HTTP/2 {reason.name}: {text}")
 
         self._control_reading()  # what still arrives is read and discarded
         if self._ping_timer is not None:

@@ -90,18 +90,25 @@ class JsonCall:
         ends when its caller disconnects.
         """
         timeout = self._request.scope["state"]["headers"].get(b"grpc-timeout")
-        if timeout is None:
-            await (self._run_lasting(work) if is_lasting else work)
-            return
+        timeout_s = None
+        if timeout is not None:
+            timeout_s = seconds_of(timeout)
+            if timeout_s is None:
+                work.close()
+                raise EtcdError(Code.INVALID_ARGUMENT, INVALID_TIMEOUT)
+            if timeout_s == 0:
+                work.close()
+                raise EtcdError(*TOO_LATE)
 
-        if not (timeout_s := seconds_of(timeout)):
-            work.close()
-            invalid = Code.INVALID_ARGUMENT, INVALID_TIMEOUT
-            raise EtcdError(*(invalid if timeout_s is None else TOO_LATE))
+        if is_lasting:
+            work = self._run_lasting(work)
+        if timeout_s is None:
+            await work
+            return
 
         try:
             async with asyncio.timeout(timeout_s):
-                await (self._run_lasting(work) if is_lasting else work)
+                await work
         except TimeoutError:
             if self.has_sent and not self._is_stream:  # an error can't follow half an answer
                 raise ClientDisconnect from None
@@ -145,11 +152,13 @@ class JsonCall:
                 raise EtcdError(*failures.TOO_LARGE)
 
             await self._share.take(MESSAGE_WORK * work_of(len(body), count))
-            decoded = DECODER.decode(body.decode().strip(_SPACE) or "{}")
+            text = body.decode().strip(_SPACE)
+            decoded = DECODER.decode(text or "{}")
+            del text  # it may be large
             return [message_from(decoded, self._kind)]
         except (ValueError, RecursionError) as error:
-            text = f"raftudp: the body is not valid for this call: {str(error)[:200]}"
-            raise EtcdError(Code.INVALID_ARGUMENT, text) from None
+            reason = f"raftudp: the body is not valid for this call: {str(error)[:200]}"
+            raise EtcdError(Code.INVALID_ARGUMENT, reason) from None
 
     def take_arrival(self) -> Arrival:
         """Return the arrival of the next request from `receive`."""
@@ -161,15 +170,18 @@ class JsonCall:
         release_body(self._request)
 
     async def _next_requests(self) -> list[Proto]:
-        while not ((found := self._parse_requests()) or self._has_all):
+        while True:
+            found = self._parse_requests()
+            if found or self._has_all:
+                return found
             if len(self._unparsed) > HTTP_SMALL_BYTES:
                 raise EtcdError(*failures.TOO_LARGE)
+
             part = await self._request.receive()
             if part["type"] == "http.disconnect":
                 raise ClientDisconnect
             self._has_all = not part["more_body"]
             self._unparsed += part["body"].decode("latin-1")  # these requests have no text
-        return found
 
     def _parse_requests(self) -> list[Proto]:
         """Parse up to `STREAM_OBJECTS_MAXIMUM` complete requests from the received text. Raises
@@ -180,7 +192,11 @@ class JsonCall:
         text = self._unparsed
         at = 0
 
-        while len(found) < STREAM_OBJECTS_MAXIMUM and (start := _NO_SPACE.search(text, at)):
+        while len(found) < STREAM_OBJECTS_MAXIMUM:
+            start = _NO_SPACE.search(text, at)
+            if start is None:
+                break
+
             is_whole = self._has_all or start[0] != "{"
             try:
                 decoded, end = DECODER.raw_decode(text, start.start())
@@ -209,6 +225,7 @@ class JsonCall:
             if type(response) is Encoded:
                 message = response.kind.FromString(b"".join(response.parts))
                 response.parts.clear()
+
             text = await json_of(message, self._share)
             if self._is_stream:
                 await self._send_part(f'{{"result":{text}}}')
@@ -219,7 +236,8 @@ class JsonCall:
 
     async def _send_result(self, parts: list[bytes]) -> None:
         """Send one response of a stream."""
-        await self._share.take(work_of(sum(map(len, parts))))
+        size_bytes = sum(map(len, parts))
+        await self._share.take(work_of(size_bytes))
         await self._send_chunk(b"".join([b'{"result":', *parts, b"}\n"]))
 
     async def _send_whole(self, parts: list[bytes]) -> None:
@@ -228,6 +246,7 @@ class JsonCall:
         headers = [(b"content-length", b"%d" % left), *_HEADERS]
         self.has_sent = True
         await self._send({"type": "http.response.start", "status": 200, "headers": headers})
+
         parts.append(b"\n")
         for body in _pieces_of(parts, HTTP_SMALL_BYTES // 2):
             left -= len(body)
@@ -268,7 +287,10 @@ def _pieces_of(parts: list[bytes], size_bytes: int) -> Iterator[bytes]:
     rest = b""
     while parts:
         data = rest + parts.pop()
-        end = len(data) - (len(data) % size_bytes if parts else 0)
+        end = len(data)
+        if parts:
+            end -= end % size_bytes
+
         for at in range(0, end, size_bytes):
             yield data[at : at + size_bytes]
         rest = data[end:]
@@ -288,18 +310,26 @@ async def json_of(message: Proto, share: Share) -> str:
         if isinstance(value, Message):
             text = await json_of(value, share)
         elif field.message_type is not None:
-            text = f"[{','.join([await json_of(each, share) for each in value])}]"
+            element_texts = [await json_of(each, share) for each in value]
+            text = f"[{','.join(element_texts)}]"
         elif isinstance(value, bytes | str | int):
-            await share.take(MESSAGE_WORK * work_of(len(value) if isinstance(value, bytes) else 0))
-            text = compact_json(fields_of(type(message)(**{field.name: value}))[field.name])
+            value_bytes = len(value) if isinstance(value, bytes) else 0
+            await share.take(MESSAGE_WORK * work_of(value_bytes))
+            text = compact_json(_json_value(message, field.name, value))
         else:
             elements = []
             for piece, work in pieces(value, lambda _: 2):
                 await share.take(work)
-                elements += fields_of(type(message)(**{field.name: piece}))[field.name]
+                elements += _json_value(message, field.name, piece)
             text = compact_json(elements)
         texts.append(f'"{field.name}":{text}')
     return f"{{{','.join(texts)}}}"
+
+
+def _json_value(message: Proto, name: str, value: object) -> Any:
+    """Convert `value` for JSON, as if it were the field `name` of `message`."""
+    with_only_this_field = type(message)(**{name: value})
+    return fields_of(with_only_this_field)[name]
 
 
 def error_response(error: EtcdError) -> Response:

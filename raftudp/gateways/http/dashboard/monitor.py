@@ -74,8 +74,11 @@ class Monitor:
 
         now_us = monotonic_us()
         chart = chart_data(self._recorder.events(), list(evidence.addresses), 0, now_us)
-        chart["start"] = round(time.time_ns() // 1_000 - monotonic_us(), -4)
-        return {**cluster_view(evidence, faults, self._recorder.ended(), running), "chart": chart}
+        clock_offset_us = time.time_ns() // 1_000 - monotonic_us()
+        chart["start"] = round(clock_offset_us, -4)
+
+        view = cluster_view(evidence, faults, self._recorder.ended(), running)
+        return {**view, "chart": chart}
 
     def _running_action(self) -> RunningAction | None:
         return None if self._controls is None else self._controls.running

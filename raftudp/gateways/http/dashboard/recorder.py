@@ -51,8 +51,13 @@ def role_of(answer: StatusAnswer, history: HistoryAnswer | None) -> str:
     # distinguishes the two.
     if answer.role != CANDIDATE or history is None:
         return answer.role
+
     attempts = [e for e in history.events if e.action in {Action.PRE_CAMPAIGN, Action.TIMEOUT}]
-    is_candidate = any((e.action, e.term) == (Action.TIMEOUT, answer.term) for e in attempts[-1:])
+    if not attempts:
+        return LaneRole.PRE_CANDIDATE
+
+    latest = attempts[-1]
+    is_candidate = latest.action == Action.TIMEOUT and latest.term == answer.term
     return LaneRole.CANDIDATE if is_candidate else LaneRole.PRE_CANDIDATE
 
 
@@ -86,9 +91,10 @@ class Recorder:
         answers had arrived.
         """
         # A leader that stops between two rounds ran until its handover. Its successor knows when.
-        for past in (past for each in evidence.histories.values() for past in each.events):
-            if past.action == Action.TIMEOUT and past.other in self._records:
-                self._records[past.other].ran_at(history_us - past.ago_us)
+        for each in evidence.histories.values():
+            for past in each.events:
+                if past.action == Action.TIMEOUT and past.other in self._records:
+                    self._records[past.other].ran_at(history_us - past.ago_us)
 
         for server, address in evidence.addresses.items():
             record = self._record_of(server)
@@ -134,8 +140,10 @@ class Recorder:
         """
         times_us = sorted(e.at_us for record in self._records.values() for e in record.events)
         if len(times_us) > PAGE_EVENTS_MAXIMUM:
+            kept_count = PAGE_EVENTS_MAXIMUM * 3 // 4
+            cut_off_us = times_us[len(times_us) - kept_count]
             for record in self._records.values():
-                record.discard_until(times_us[len(times_us) - PAGE_EVENTS_MAXIMUM * 3 // 4])
+                record.discard_until(cut_off_us)
 
 
 class _News(NamedTuple):
@@ -212,9 +220,11 @@ class _ServerRecord:
         """Record an event that was observed from outside the server, such as a crash or a pause."""
         if name in {Name.STOPPED, Name.CRASHED} and self.has_ended():
             return
+
         text = f"{self._server}: {name.replace('_', ' ')}."
         event = Event(at_us, self._server, name, text, is_earliest=is_earliest, is_latest=is_latest)
         self.add(event)
+
         if name in {*ENDS_PROCESS, Name.PAUSED, Name.UNREACHABLE}:
             self._absence = event
         elif name in {Name.STARTED, Name.RESUMED, Name.REACHABLE}:
@@ -274,7 +284,8 @@ class _ServerRecord:
         had_history = self._had_history
         self._had_history = history is not None
         if history is None:
-            return _News([], asked_us + wait_us if had_history else 0)
+            lost_until_us = asked_us + wait_us if had_history else 0
+            return _News([], lost_until_us)
 
         before = self._told_us
         self._told_us = {}
@@ -370,7 +381,8 @@ class _ServerRecord:
             return
 
         if is_new or self.has_ended():
-            self.note(Name.STARTED, max(min(started_us, first_event_us), self._absence.at_us))
+            restarted_us = min(started_us, first_event_us)
+            self.note(Name.STARTED, max(restarted_us, self._absence.at_us))
         else:
             self._set_role(self._role or role, (before or answer).term, first_event_us)
             was_paused = self._absence.name == Name.PAUSED
@@ -405,7 +417,9 @@ class _ServerRecord:
     def discard_until(self, at_us: int) -> None:
         """Replace the events up to `at_us` by one event with the server's role at that time."""
         later = [event for event in self.events if event.at_us > at_us]
-        self.events = [*filter(None, [self._role_at(at_us)]), *later]
+        role_event = self._role_at(at_us)
+        self.events = later if role_event is None else [role_event, *later]
+
         while self.commits and self.commits[0].at_us <= at_us:
             self.commits.popleft()
 

@@ -39,8 +39,10 @@ def page_routes(shared: HttpState, controls: Controls | None) -> list[Route]:
     places = places_of(shared.gateway.settings.marker, shared.gateway.settings.key_file)
     monitor = Monitor(shared.gateway.client, places, controls)
     shared.gateway.keep_running(monitor.run)
+
+    page = bundle(__package__, FILES)
     routes = [
-        route("/", GET=WithoutToken(partial(_page, bundle(__package__, FILES)))),
+        route("/", GET=WithoutToken(partial(_page, page))),
         route("/page/cluster", GET=partial(_cluster, monitor)),
         route("/page/time-to-live", GET=partial(_time_to_live, shared)),
     ]
@@ -57,8 +59,9 @@ async def _page(page: Bundle, _request: Request) -> Response:
 async def _cluster(monitor: Monitor, _request: Request, caller: Caller) -> Response:
     caller.require(Right.STATUS)
     view = await monitor.view()
-    may_know_why = Right.WHY in caller.identity.rights.others
-    return json_response(view if may_know_why else {**view, "why": None})
+    if Right.WHY not in caller.identity.rights.others:
+        view = {**view, "why": None}
+    return json_response(view)
 
 
 async def _time_to_live(shared: HttpState, request: Request, caller: Caller) -> Response:

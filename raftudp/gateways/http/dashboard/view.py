@@ -74,7 +74,9 @@ def cluster_view(
         problem = _PROGRESS[running.action].format(servers=Names(running.names))
         why = _why(Finding.of(Cause.CATCHING_UP, problem))
     else:
-        why = _why(finding) | ({} if faults is None else _button(finding, faults))
+        why = _why(finding)
+        if faults is not None:
+            why |= _button(finding, faults)
 
     return {
         "cluster": cluster and {"id": cluster.cluster_id.hex(), "epoch": cluster.epoch},
@@ -118,11 +120,12 @@ def _why(finding: Finding) -> JsonObject:
         names = Names(finding.servers or ["each server"])
         step = f"Check the process, the log and the network of {names}."
 
+    remedy_note = "" if remedy is None else remedy.note
     return {
         "problem": finding.problem,
         "step": step,
         "command": finding.command,
-        "note": f"{'' if remedy is None else remedy.note}\n{finding.footnote}".strip(),
+        "note": f"{remedy_note}\n{finding.footnote}".strip(),
         "button": None,
     }
 
@@ -167,14 +170,15 @@ def _server(evidence: Evidence, name: str, starting: Collection[str]) -> JsonObj
 
     history = evidence.histories.get(address)
     role = role_of(answer, history)
-    return {
-        "name": name,
-        "address": address,
-        "role": "removed" if answer.is_dismissed else _ROLES.get(answer.role, role),
-        "term": answer.term,
-        "log": {
-            "first": answer.last_log_index + 1 if history is None else history.first_index,
-            "entries": () if history is None else history.entries,
-            "commit": (history or answer).commit_index,
-        },
-    }
+    shown_role = "removed" if answer.is_dismissed else _ROLES.get(answer.role, role)
+
+    log: JsonObject
+    if history is None:
+        log = {"first": answer.last_log_index + 1, "entries": (), "commit": answer.commit_index}
+    else:
+        log = {
+            "first": history.first_index,
+            "entries": history.entries,
+            "commit": history.commit_index,
+        }
+    return {"name": name, "address": address, "role": shown_role, "term": answer.term, "log": log}

@@ -37,8 +37,10 @@ def version_in(etag: str) -> Position | None:
     Altered ETags are accepted: a shell may have removed the quotation marks, and a compressing
     proxy may have added `W/` (nginx) or a suffix such as `-gzip` (Apache, Caddy).
     """
+    unquoted = etag.removeprefix("W/").strip('"')
+    position_text = _COMPRESSION.sub("", unquoted)
     with suppress(InvalidRequest):
-        version = position_from(_COMPRESSION.sub("", etag.removeprefix("W/").strip('"')))
+        version = position_from(position_text)
         return version if version.revision else None
     return None
 
@@ -113,4 +115,6 @@ def _etags(request: Request, name: str) -> list[str]:
 
 
 def _includes(etags: list[str], version: Position | None) -> bool:
-    return version is not None and (ANY in etags or version in map(version_in, etags))
+    if version is None:
+        return False
+    return ANY in etags or version in map(version_in, etags)

@@ -50,8 +50,10 @@ async def _get(request: Request, caller: Caller) -> Response:
 
     headers = _headers_of(found)
     may_expire = with_lifetime and found.item.expires is not False
-    if may_expire and (left_s := await caller.lifetime(key)) is not None:
-        headers.append((b"raftudp-lifetime", b"%.3f" % left_s))
+    if may_expire:
+        left_s = await caller.lifetime(key)
+        if left_s is not None:
+            headers.append((b"raftudp-lifetime", b"%.3f" % left_s))
 
     if conditions := conditions_of(request):
         conditions.check_match(found.version)
@@ -76,8 +78,10 @@ def _headers_of(found: Versioned) -> list[tuple[bytes, bytes]]:
 
 
 def _get_or_list(request: Request, caller: Caller) -> Awaitable[Response]:
-    has_key = len(request.scope["path"]) > len(_PATH) or "key" in request.query_params
-    return _get(request, caller) if has_key else _list(request, caller)
+    has_key_in_path = len(request.scope["path"]) > len(_PATH)
+    if has_key_in_path or "key" in request.query_params:
+        return _get(request, caller)
+    return _list(request, caller)
 
 
 async def _list(request: Request, caller: Caller) -> Response:

@@ -22,9 +22,10 @@ async def _list(request: Request, caller: Caller) -> Response:
     query = Query(request, "after", "since")
     found, more = await caller.list_leases(query.lease("after"))
     await caller.require_same_leases(query.integer("since", INTEGER_MAXIMUM))
+
     leases = list(map(lease_text, found.leases))
-    following = continued({"after": leases[-1], "since": found.revision} if more else None)
-    return json_response({"leases": leases, **following})
+    next_query = {"after": leases[-1], "since": found.revision} if more else None
+    return json_response({"leases": leases, **continued(next_query)})
 
 
 async def _show(request: Request, caller: Caller) -> Response:
@@ -42,11 +43,12 @@ async def _show(request: Request, caller: Caller) -> Response:
     info, more = await caller.lease(lease, query.get("after") or b"")
     await caller.require_same_leases(query.integer("since", INTEGER_MAXIMUM))
 
-    following = continued(
-        {"keys": "true", "after": info.keys[-1], "since": info.revision} if more else None
-    )
+    next_query = None
+    if more:
+        next_query = {"keys": "true", "after": info.keys[-1], "since": info.revision}
+
     keys = list(map(text_or_base64, info.keys))
-    return json_response({**lease_fields(info), "keys": keys, **following})
+    return json_response({**lease_fields(info), "keys": keys, **continued(next_query)})
 
 
 async def _grant(request: Request, caller: Caller) -> Response:
@@ -54,15 +56,16 @@ async def _grant(request: Request, caller: Caller) -> Response:
     ttl_s = query.seconds("ttl", 1, LEASE_TTL_MS_MAXIMUM // 1_000)
     if ttl_s is None or ttl_s % 1:
         raise HttpError(400, "a lease needs a time to live in whole seconds: write ?ttl=SECONDS")
-    return json_response(
-        {"outcome": Outcome.DONE, **lease_fields(await caller.grant_lease(int(ttl_s)))}
-    )
+
+    info = await caller.grant_lease(int(ttl_s))
+    return json_response({"outcome": Outcome.DONE, **lease_fields(info)})
 
 
 async def _grant_again(_request: Request, caller: Caller, earlier: Response) -> Response:
     """Answer a repeated grant request by renewing the lease of the `earlier` response."""
     # The lease of an earlier attempt may have ended. Renew it, so that `left_s` is true.
-    info = await caller.renew_lease(lease_in(json.loads(bytes(earlier.body))["lease"]))
+    earlier_fields = json.loads(bytes(earlier.body))
+    info = await caller.renew_lease(lease_in(earlier_fields["lease"]))
     return json_response({"outcome": Outcome.DONE, **lease_fields(info)}, headers=REPLAYED)
 
 

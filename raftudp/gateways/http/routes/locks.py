@@ -31,11 +31,12 @@ _PATH: Final = b"/v1/locks/"
 async def _list(request: Request, caller: Caller) -> Response:
     wanted = page_wanted(request)
     page = await caller.list_locks(wanted)
-    locks = [
-        lock_fields(item.key.removeprefix(LOCK_PREFIX), holder)
-        for item in page.items
-        if (holder := holder_of(item))
-    ]
+
+    locks = []
+    for item in page.items:
+        if holder := holder_of(item):
+            name = item.key.removeprefix(LOCK_PREFIX)
+            locks.append(lock_fields(name, holder))
     return json_response({"locks": locks, **page_fields(wanted, page, LOCK_PREFIX)})
 
 
@@ -64,8 +65,11 @@ async def _take_again(request: Request, caller: Caller, earlier: Response) -> Re
     fields = json.loads(bytes(earlier.body))
     began_us = boot_us()
     ttl_s = Query(request, "ttl", "wait", "owner").ttl_s() or LOCK_TTL_S
-    await caller.renew_lock(LockClaim(path_after(request, _PATH), fields["token"]), ttl_s)
-    left_s = max(ttl_s - (boot_us() - began_us) / 1_000_000, 0)
+    lock = LockClaim(path_after(request, _PATH), fields["token"])
+    await caller.renew_lock(lock, ttl_s)
+
+    elapsed_s = (boot_us() - began_us) / 1_000_000
+    left_s = max(ttl_s - elapsed_s, 0)
     return json_response({**fields, "left_s": round(left_s, 3)}, headers=REPLAYED)
 
 
@@ -80,7 +84,8 @@ async def _renew(request: Request, caller: Caller) -> Response:
 
 
 async def _release(request: Request, caller: Caller) -> Response:
-    await caller.release_lock(_claim(request, await query_without_body(request, "token")))
+    query = await query_without_body(request, "token")
+    await caller.release_lock(_claim(request, query))
     return json_response({"outcome": Outcome.DONE})
 
 

@@ -26,7 +26,9 @@ async def _status(request: Request, caller: Caller) -> Response:
 
 async def _why(request: Request, caller: Caller) -> Response:
     refuse_parameters(request)
-    return json_response(why_fields(await caller.client_for(Right.WHY).explain()))
+    client = caller.client_for(Right.WHY)
+    explanation = await client.explain()
+    return json_response(why_fields(explanation))
 
 
 ROUTES: Final = [route("/v1/status", GET=_status), route("/v1/why", GET=_why)]

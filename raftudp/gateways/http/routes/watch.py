@@ -41,6 +41,7 @@ class _EventStream(Response):
                 await send({"type": "http.response.start", "status": 200, "headers": _HEADERS})
                 self._has_started = True
                 events = RECONNECT + events
+
             if scope["method"] == "HEAD":
                 raise ClientDisconnect
             if events:
@@ -54,12 +55,17 @@ class _EventStream(Response):
         except (ClientError, HttpError, ClientDisconnect) as error:
             if isinstance(error, ClientError):
                 failure: HttpError | ClientDisconnect = caller.translate(error)
+                cause: BaseException | None = error
             else:
                 failure = error
+                cause = error.__cause__
+
             if not self._has_started:
+                raise failure from cause
                 raise failure from (error.__cause__ if failure is error else error)
             if isinstance(failure, HttpError) and not self._is_within_event:
                 last = error_event(failure)
+
         await send({"type": "http.response.body", "body": last})
 
 

@@ -54,9 +54,10 @@ def rights_from(read: Sequence[str], write: Sequence[str], others: Iterable[Righ
         raise ConfigurationError(
             f"a token has at most {TOKEN_PREFIXES_MAXIMUM} prefixes: use fewer and shorter ones"
         )
-    rights = Rights(
-        KeySet(tuple(map(_prefix, read))), KeySet(tuple(map(_prefix, write))), frozenset(others)
-    )
+
+    read_prefixes = tuple(map(_prefix, read))
+    write_prefixes = tuple(map(_prefix, write))
+    rights = Rights(KeySet(read_prefixes), KeySet(write_prefixes), frozenset(others))
     if not (read or write or rights.others):
         raise ConfigurationError(
             "the token would allow nothing: add --read PREFIX, --write PREFIX or --allow RIGHT"
@@ -108,7 +109,9 @@ def add_token(client: Client, name: str, rights: Rights, expires_s: int | None =
 def _ending_at(token: str, expires_s: int | None) -> TokenHash:
     if expires_s is None:
         return TokenHash(hash_of(token))
-    return TokenHash(hash_of(token), expires_s, max(1, expires_s - math.ceil(time.time())))
+
+    lifetime_s = max(1, expires_s - math.ceil(time.time()))
+    return TokenHash(hash_of(token), expires_s, lifetime_s)
 
 
 def _mark(client: Client, name: str) -> None:
@@ -142,8 +145,11 @@ def rotate_token(
 
         if expires_s is None:
             added = _with_same_lifetime(token, record)
+        elif expires_s is Expiry.NEVER:
+            added = _ending_at(token, expires_s=None)
         else:
-            added = _ending_at(token, None if expires_s is Expiry.NEVER else expires_s)
+            added = _ending_at(token, expires_s)
+
         hashes = (*valid, added)
         return encode_record(replace(record, hashes=hashes))
 
@@ -193,7 +199,9 @@ def remove_one_token(client: Client, name: str, *, is_old: bool) -> None:
                 " one works. To replace it, add a token with this command, and then remove the"
                 f" present one with --old:\nraftudp access rotate {shlex.quote(name)}"
             )
-        return encode_record(replace(record, hashes=(newer if is_old else older,)))
+
+        kept = newer if is_old else older
+        return encode_record(replace(record, hashes=(kept,)))
 
     # With `keep_lease=False`, this is a plain compare-and-set, which a pending restore allows.
     client.update(_checked_key(name), remove, keep_lease=False)

@@ -40,9 +40,9 @@ class KeySet:
 
     def includes(self, other: KeySet) -> bool:
         """Whether each key of the other set is in this one."""
-        return self.excluded.startswith(other.excluded) and all(
-            prefix.startswith(self.prefixes) for prefix in other.prefixes
-        )
+        if not self.excluded.startswith(other.excluded):
+            return False
+        return all(prefix.startswith(self.prefixes) for prefix in other.prefixes)
 
     def below(self, prefix: bytes) -> KeySet:
         """The subset of keys that begin with `prefix`. The prefixes of the result are sorted, and

@@ -70,9 +70,8 @@ def decode_record(name: str, value: bytes) -> TokenRecord | None:
     if stored is None:
         return None
 
-    rights = Rights(
-        KeySet(tuple(map(str.encode, stored.read))),
-        KeySet(tuple(map(str.encode, stored.write))),
-        frozenset(right for right in GRANTABLE if right in stored.rights),
-    )
+    read_prefixes = tuple(map(str.encode, stored.read))
+    write_prefixes = tuple(map(str.encode, stored.write))
+    others = frozenset(right for right in GRANTABLE if right in stored.rights)
+    rights = Rights(KeySet(read_prefixes), KeySet(write_prefixes), others)
     return TokenRecord(name, rights, stored.hashes)

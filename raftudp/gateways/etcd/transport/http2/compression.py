@@ -61,11 +61,17 @@ class Decoder:
                     self._table_bytes_maximum = size_bytes
                     self._evict()
                 else:
-                    index, at = _integer(block, at, 0x3F if first & 0x40 else 0x0F)
-                    name, at = (self._entry(index)[0], at) if index else _string(block, at)
+                    is_added_to_table = first & 0x40
+                    index_mask = 0x3F if is_added_to_table else 0x0F
+                    index, at = _integer(block, at, index_mask)
+                    if index:
+                        name, _ = self._entry(index)
+                    else:
+                        name, at = _string(block, at)
+
                     value, at = _string(block, at)
                     fields.append((name, value))
-                    if first & 0x40:
+                    if is_added_to_table:
                         self._table.insert(len(_STATIC), (name, value))
                         self._table_bytes += len(name) + len(value) + ENTRY_BYTES
                         self._evict()
@@ -105,7 +111,11 @@ def _string(block: bytes, at: int) -> tuple[bytes, int]:
     end = start + length
     if end > len(block):
         raise _invalid()
-    return decode_huffman(block[start:end]) if block[at] & 0x80 else block[start:end], end
+
+    is_huffman_coded = block[at] & 0x80
+    if is_huffman_coded:
+        return decode_huffman(block[start:end]), end
+    return block[start:end], end
 
 
 def _invalid() -> ProtocolViolation:
@@ -121,6 +131,7 @@ def encode(fields: Iterable[HeaderField]) -> bytes:
         if index := _STATIC_FIELDS.get((name, value)):
             parts.append(bytes([0x80 | index]))
             continue
+
         if index := _STATIC_NAMES.get(name):
             parts.append(_encoded_integer(index, 0x0F))
         else:

@@ -53,6 +53,9 @@ client sends such a ping after each answer, unless its previous ping is still un
 Delaying the acknowledgement therefore suppresses pings, and saves both sides a system call for each
 gRPC call.
 """
+_NO_FLAGS: Final = 0
+_CONNECTION_ID: Final = 0
+"""The stream ID of a frame that concerns the whole connection."""
 _TOO_LARGE: Final = encode([(b":status", b"431")])
 
 
@@ -115,10 +118,10 @@ class Http2Connection:
         settings += SETTING.pack(Setting.MAX_HEADER_LIST_SIZE, head_bytes_maximum)
         # This is the default, but the library jh2 assumes another one.
         settings += SETTING.pack(Setting.INITIAL_WINDOW_SIZE, DEFAULT_WINDOW_BYTES)
-        self.sender.add(frames.SETTINGS, 0, 0, settings)
-        self.sender.add(
-            frames.WINDOW_UPDATE, 0, 0, (WINDOW_BYTES - DEFAULT_WINDOW_BYTES).to_bytes(4)
-        )
+        self.sender.add(frames.SETTINGS, _NO_FLAGS, _CONNECTION_ID, settings)
+
+        increment = (WINDOW_BYTES - DEFAULT_WINDOW_BYTES).to_bytes(4)
+        self.sender.add(frames.WINDOW_UPDATE, _NO_FLAGS, _CONNECTION_ID, increment)
 
     # -- bytes ------------------------------------------------------------------------------------
 
@@ -148,6 +151,7 @@ class Http2Connection:
             self._read_frames()
         except ProtocolViolation as violation:
             self.close(violation.reason, str(violation))
+
         if self._at == len(self._input):
             self._input = b""
             self._at = 0
@@ -170,12 +174,12 @@ class Http2Connection:
         """
         self._give_back(stream.take_unacknowledged())
         if more := stream.widen_receive_window(buffer_bytes):
-            self.sender.add(frames.WINDOW_UPDATE, 0, stream.id, more.to_bytes(4))
+            self.sender.add(frames.WINDOW_UPDATE, _NO_FLAGS, stream.id, more.to_bytes(4))
 
     def send_headers(self, stream: Stream, block: bytes) -> None:
         """Begin a stream's response with the headers `block`, from `compression.encode`."""
         if not stream.is_closed:
-            self.sender.add_headers(stream.id, block, 0)
+            self.sender.add_headers(stream.id, block, _NO_FLAGS)
 
     def send_data(self, stream: Stream, parts: list[bytes], size_bytes: int) -> None:
         """Send `parts`, of `size_bytes` in total. Waiting bytes count in `stream.unsent_bytes`."""
@@ -200,7 +204,7 @@ class Http2Connection:
     def reset(self, stream: Stream, reason: Reason) -> None:
         """End a stream without a complete answer."""
         if not stream.is_closed:
-            self.sender.add(frames.RST_STREAM, 0, stream.id, reason.to_bytes(4))
+            self.sender.add(frames.RST_STREAM, _NO_FLAGS, stream.id, reason.to_bytes(4))
             self._forget(stream)
 
     def allow_streams(self, maximum: int) -> None:
@@ -208,14 +212,14 @@ class Http2Connection:
         self.streams_maximum = maximum
         self._credit.allow_streams(maximum)
         setting = SETTING.pack(Setting.MAX_CONCURRENT_STREAMS, maximum)
-        self.sender.add(frames.SETTINGS, 0, 0, setting)
+        self.sender.add(frames.SETTINGS, _NO_FLAGS, _CONNECTION_ID, setting)
 
     def answer_ping(self) -> None:
         """Queue the delayed acknowledgement of a Go client's ping (`GO_PING`), if one
         is pending.
         """
         if self.owes_ping and not self.is_closed:
-            self.sender.add(frames.PING, ACK, 0, GO_PING)
+            self.sender.add(frames.PING, ACK, _CONNECTION_ID, GO_PING)
         self.owes_ping = False
 
     def announce_end(self) -> None:
@@ -224,7 +228,8 @@ class Http2Connection:
         """
         if not self.is_closed:
             self.is_ending = True
-            self.sender.add(frames.GOAWAY, 0, 0, NUMBER_MAXIMUM.to_bytes(4) + bytes(4))
+            payload = NUMBER_MAXIMUM.to_bytes(4) + Reason.NO_ERROR.to_bytes(4)
+            self.sender.add(frames.GOAWAY, _NO_FLAGS, _CONNECTION_ID, payload)
 
     def close(self, reason: Reason = Reason.NO_ERROR, text: str = "") -> None:
         """End all streams, and queue the final GOAWAY frame. That frame tells the client which
@@ -232,11 +237,14 @@ class Http2Connection:
         """
         if self.is_closed:
             return
+
         for stream in list(self.streams.values()):
             self._forget(stream)
             self.changed[stream] = None
+
         payload = self._last_stream_id.to_bytes(4) + reason.to_bytes(4) + text.encode()
-        self.sender.add(frames.GOAWAY, 0, 0, payload)
+        self.sender.add(frames.GOAWAY, _NO_FLAGS, _CONNECTION_ID, payload)
+
         self.closed_for = reason, text
         self.is_closed = True
         self._input = b""
@@ -252,7 +260,8 @@ class Http2Connection:
     def _give_back(self, size_bytes: int) -> None:
         self._acknowledged += size_bytes
         if self._acknowledged >= self._receive_window and self._acknowledged:
-            self.sender.add(frames.WINDOW_UPDATE, 0, 0, self._acknowledged.to_bytes(4))
+            increment = self._acknowledged.to_bytes(4)
+            self.sender.add(frames.WINDOW_UPDATE, _NO_FLAGS, _CONNECTION_ID, increment)
             self._receive_window += self._acknowledged
             self._acknowledged = 0
 
@@ -367,9 +376,11 @@ class Http2Connection:
         first_id, first_flags, block = self._block
         if kind != frames.CONTINUATION or stream_id != first_id:
             raise ProtocolViolation(Reason.PROTOCOL_ERROR, "a block of headers was interrupted")
+
         self._credit.spend(floods.FRAME_COST, self._now_s)
         if len(block) + len(payload) > self._block_bytes_maximum:
             raise ProtocolViolation(Reason.ENHANCE_YOUR_CALM, "the headers are far too large")
+
         self._block = first_id, first_flags, block + payload
         if flags & END_HEADERS:
             self._block = None
@@ -396,7 +407,7 @@ class Http2Connection:
             self._refuse(stream, Reason.STREAM_CLOSED)
         elif head.is_trailer and flags & END_STREAM:
             self.changed[stream] = None
-            if (reason := stream.receive(b"", 0, is_last=True)) is not None:
+            if (reason := stream.receive(b"", frame_bytes=0, is_last=True)) is not None:
                 self._refuse(stream, reason)
         else:
             self._refuse(stream, Reason.PROTOCOL_ERROR)
@@ -426,7 +437,9 @@ class Http2Connection:
             raise ProtocolViolation(
                 Reason.FRAME_SIZE_ERROR, f"a frame of type {kind} has a wrong length"
             )
-        if kind in (_OF_CONNECTION if stream_id else _OF_STREAM) or kind in _UNEXPECTED:
+
+        misplaced_kinds = _OF_CONNECTION if stream_id else _OF_STREAM
+        if kind in misplaced_kinds or kind in _UNEXPECTED:
             raise ProtocolViolation(
                 Reason.PROTOCOL_ERROR, f"a frame of type {kind} is not allowed here"
             )
@@ -444,7 +457,7 @@ class Http2Connection:
             if payload == GO_PING and not self.owes_ping:
                 self.owes_ping = True
             else:
-                self.sender.add(frames.PING, ACK, 0, payload)
+                self.sender.add(frames.PING, ACK, _CONNECTION_ID, payload)
         elif kind == frames.GOAWAY:
             if len(payload) < 8:
                 raise ProtocolViolation(Reason.FRAME_SIZE_ERROR, "GOAWAY is too short")
@@ -493,7 +506,7 @@ class Http2Connection:
 
         self._work += len(self.streams) // 8
         self.sender.set_initial_window(window, self.streams.values())
-        self.sender.add(frames.SETTINGS, ACK, 0)
+        self.sender.add(frames.SETTINGS, ACK, _CONNECTION_ID)
         self._has_settings = True
 
 

@@ -68,7 +68,8 @@ class Heads:
 
 def _head_of(fields: list[HeaderField], bytes_maximum: int, valid: set[HeaderField]) -> Head:
     # First the size: a small block can name a large field thousands of times.
-    if sum([len(name) + len(value) + ENTRY_BYTES for name, value in fields]) > bytes_maximum:
+    field_sizes = [len(name) + len(value) + ENTRY_BYTES for name, value in fields]
+    if sum(field_sizes) > bytes_maximum:
         return Head([], {}, is_too_large=True)
 
     by_name = dict(fields)
@@ -98,7 +99,9 @@ def _head_of(fields: list[HeaderField], bytes_maximum: int, valid: set[HeaderFie
 
 
 def _is_ordinary(name: bytes, value: bytes) -> bool:
-    if name in _OF_HTTP_1 or (name == b"te" and value.lower() != b"trailers"):
+    if name in _OF_HTTP_1:
+        return False
+    if name == b"te" and value.lower() != b"trailers":
         return False
     return bool(_NAME.fullmatch(name) and _VALUE.fullmatch(value))
 
@@ -107,10 +110,15 @@ def _is_request(by_name: dict[bytes, bytes]) -> bool:
     """Whether the headers are those of a valid request."""
     # The gateway is no proxy, so CONNECT is refused. The authority may be anything: etcd's client
     # for Go has named a list of endpoints there.
+    if by_name.get(b":method") in (None, b"", b"CONNECT"):
+        return False
+    if not by_name.get(b":scheme"):
+        return False
+    if not _PATH.fullmatch(by_name.get(b":path", b"")):
+        return False
+
     host = by_name.get(b"host")
-    return bool(
-        by_name.get(b":method") not in (None, b"", b"CONNECT")
-        and by_name.get(b":scheme")
-        and _PATH.fullmatch(by_name.get(b":path", b""))
-        and (host is None or host.lower() == by_name.get(b":authority", host).lower())
-    )
+    if host is None:
+        return True
+    authority = by_name.get(b":authority", host)
+    return host.lower() == authority.lower()

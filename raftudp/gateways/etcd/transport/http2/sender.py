@@ -67,12 +67,14 @@ class Sender:
         if self._block_start:
             block = self._block_start + block
             self._block_start = b""
+
         kind = HEADERS
         while len(block) > FRAME_BYTES_MAXIMUM:
             self.add(kind, flags, stream_id, block[:FRAME_BYTES_MAXIMUM])
             kind = CONTINUATION
             flags = 0
             block = block[FRAME_BYTES_MAXIMUM:]
+
         self._frames += HEAD.pack(len(block) << 8 | kind, flags | END_HEADERS, stream_id), block
         self.answer_frames += 1
 
@@ -111,10 +113,15 @@ class Sender:
 
     def take(self) -> bytes:
         """The next bytes for the socket. More may follow if `has_data`."""
-        while self._ready and (room := min(self._window, OUTPUT_BYTES - self._data_bytes)) > 0:
+        while self._ready:
+            room = min(self._window, OUTPUT_BYTES - self._data_bytes)
+            if room <= 0:
+                break
+
             stream, _ = self._ready.popitem(last=False)
             if stream.send_window > 0:
                 self._cut_frame(stream, min(room, stream.send_window, FRAME_BYTES_MAXIMUM))
+
         data = b"".join(self._frames)
         self._frames.clear()
         self._data_bytes = 0
@@ -156,10 +163,15 @@ class Sender:
         """
         difference = size_bytes - self.initial_window
         self.initial_window = size_bytes
-        if difference and not all(self.widen_stream(each, difference) for each in streams):
-            raise ProtocolViolation(
-                Reason.FLOW_CONTROL_ERROR, "the window of a stream is too large"
-            )
+        if not difference:
+            return
+
+        for stream in streams:
+            is_valid = self.widen_stream(stream, difference)
+            if not is_valid:
+                raise ProtocolViolation(
+                    Reason.FLOW_CONTROL_ERROR, "the window of a stream is too large"
+                )
 
     def limit_table(self, size_bytes: int) -> None:
         """Handle the client's setting for the maximum size of the HPACK dynamic table."""

@@ -130,6 +130,7 @@ class Stream:
     def take_unsent(self, size_bytes: int) -> list[bytes | memoryview]:
         """Remove the first `size_bytes` of the queued data, and return them without a copy."""
         assert self._unsent, "only queued data is taken"
+
         parts = []
         left = size_bytes
         while left:
