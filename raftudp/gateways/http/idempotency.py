@@ -108,7 +108,6 @@ class RequestRecords:
         except StoreFull:
             raise  # there is no record, or the write would have added nothing
         except (ClientError, TimeoutError) as error:
-            cause = error if isinstance(error, ClientError) else None
             # This attempt has done nothing. But its caller asks about all attempts.
             raise HttpError(
                 504,
@@ -116,7 +115,7 @@ class RequestRecords:
                 " cluster does not answer, or another attempt has not ended. Send it again with the"
                 f" same key. If this answer stays, {MAY_STILL_CHANGE}",
                 outcome=Outcome.UNKNOWN,
-            ) from cause
+            ) from (error if isinstance(error, ClientError) else None)
         return None
 
     async def _claim(self, attempt: RequestArrival) -> bool:

@@ -164,10 +164,8 @@ class GatewayLog:
         texts = list(map(key_text, keys))
         expiry = {} if ttl_s is None else {"ttl_s": ttl_s}
 
-        fits = len(keys) == 1
-        if not fits:
-            listed_bytes = sum(map(len, keys)) + len(keys)
-            fits = listed_bytes <= _SHORT_KEYS_BYTES
+        key_count = len(keys)
+        fits = key_count == 1 or sum(map(len, keys)) + key_count <= _SHORT_KEYS_BYTES
         if fits and not any(leases):  # the usual case, and faster
             self.audit(
                 token_name, address, operation, outcome, keys=texts, bytes=size_bytes, **expiry

@@ -247,9 +247,9 @@ def certified_host(certificate_file: Path, ip: str) -> str | None:
     address_counts = {}
     for name in [name.replace("*", short, 1) for name in names]:
         ips = look_up(name)
+        first_label = name.partition(".")[0]
         # Debian resolves a machine's own name to a loopback address, but only on that machine.
-        is_local = bool(ips) and all(map(is_loopback, ips))
-        is_own_name = is_local and name.partition(".")[0] == short
+        is_own_name = first_label == short and ips and all(map(is_loopback, ips))
         if ip in ips or is_own_name:
             address_counts[name] = len(ips)
     return min(address_counts, key=address_counts.__getitem__, default=None)

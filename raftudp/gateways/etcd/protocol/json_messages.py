@@ -136,16 +136,16 @@ def _plain(kind: type, description: str, value: object) -> object:
 
 def _integer(valid: range, value: object) -> int:
     """Parse an integer. It may have quotation marks, and any form of a JSON number."""
-    lowest = valid[0]
-    highest = valid[-1]
-
     if type(value) is str and _NUMBER.fullmatch(value):
         value = _decimal(value)
-    if type(value) is Decimal and lowest <= value <= highest and value == int(value):
-        value = int(value)
+
+    if type(value) is Decimal:
+        is_in_range = valid[0] <= value <= valid[-1]
+        if is_in_range and value == int(value):
+            value = int(value)
 
     if type(value) is not int or value not in valid:
-        raise ValueError(f"must be an integer from {lowest} to {highest}")
+        raise ValueError(f"must be an integer from {valid[0]} to {valid[-1]}")
     return value
 
 

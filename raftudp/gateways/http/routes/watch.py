@@ -62,7 +62,6 @@ class _EventStream(Response):
 
             if not self._has_started:
                 raise failure from cause
-                raise failure from (error.__cause__ if failure is error else error)
             if isinstance(failure, HttpError) and not self._is_within_event:
                 last = error_event(failure)
 
