@@ -58,13 +58,15 @@ def _tell(what: object) -> str:
         size = f"{len(what.data)} bytes"
         held = _tell(what.content) if is_mail else _from(what.source, what.content)
         return f"{held}, {size}"
+
     assert isinstance(what, RequestPacket), "only the packets for replicas are events"
     return _from(str(what.request.origin.address[0]), what.request.request)
 
 
 def _from(source: str, what: object) -> str:
     """The sender and the kind of a message. The content of an encrypted answer is not known."""
-    return f"<- {source}: {'answer' if what is None else type(what).__name__}"
+    kind = "answer" if what is None else type(what).__name__
+    return f"<- {source}: {kind}"
 
 
 def lost_message(destination: str, packet: object) -> Incident:
@@ -82,12 +84,12 @@ def _tell_message(addressed: AddressedMessage) -> str:
             f"+{len(message.entries)} commit {message.leader_commit} round {message.round}"
         )
     if isinstance(message, AppendEntriesResponse):
-        verdict = (
-            f"match {message.match_index}"
-            if message.success
-            else (f"no, at {message.rejected_index} try {message.hint_index}")
-        )
+        if message.success:
+            verdict = f"match {message.match_index}"
+        else:
+            verdict = f"no, at {message.rejected_index} try {message.hint_index}"
         return f"AppendEntriesResponse term {message.term} {verdict} round {message.round}"
+
     fields = " ".join(
         f"{name} {value}"
         for name, value in zip(message._fields, message, strict=True)

@@ -58,6 +58,7 @@ class AnswerFaults:
         is_result = isinstance(answer, Called | CalledBatch | ReadAnswer | WriteAnswer)
         if not (self._is_active and is_result and self._random.random() < FAULTY_SHARE):
             return True
+
         kind = self._random.choice(tuple(AnswerFault))
         self._kept.setdefault(packet.receiver, []).append(packet)
         if kind is AnswerFault.FORGOTTEN:
@@ -65,6 +66,7 @@ class AnswerFaults:
             for one in answers:
                 if isinstance(one, Called):
                     self._forget_receipt(one)
+
         return kind is AnswerFault.REPEATED
 
     def take_kept(self, process: bytes) -> list[AnswerPacket]:
@@ -79,7 +81,8 @@ class AnswerFaults:
         """
         for process in self._pods.running():
             machine = process.state_machine
-            if session := machine.copy_sessions(is_shallow=True).by_client.get(answer.client_id):
+            sessions = machine.copy_sessions(is_shallow=True)
+            if session := sessions.by_client.get(answer.client_id):
                 for sequence, _, index in session.sorted_results():
                     if sequence == answer.sequence:
                         machine.keyspace._receipts.pop(index, None)

@@ -46,6 +46,7 @@ def _check_acknowledged(records: Records, models: Collection[Model]) -> None:
     added = {value.decode() for key, value in written if key.startswith(WAITING)}
     if missing := [name for name in records.acknowledged if name not in added]:
         raise Violation("lost job", f"`put` has returned for {missing}, but no log has them")
+
     keys = {key for key, _ in written}
     if missing := [name for name in records.finished if RESULTS + name.encode() not in keys]:
         raise Violation("finish", f"it has succeeded for {missing}, but no log has its changes")
@@ -69,6 +70,7 @@ def _check_no_job_vanishes(records: Records, model: Model) -> None:
         for name in sorted(queued):
             if RESULTS + name.encode() in keys:
                 raise Violation("finish", f"{name} has its result at {index}, but is in the queue")
+
         vanished = set() if index in switches else before - queued - records.returned
         for name in sorted(vanished):
             if RESULTS + name.encode() not in keys:
@@ -91,8 +93,10 @@ def _check_counter(records: Records, models: Mapping[Cluster, Model]) -> None:
         for index, amount, number in _additions(model):
             call = records.additions.get(amount)
             lost = epoch_of_lost_refusal(models, model, index)
-            if call is None or (call.is_refused and (lost is None or lost != call.refused_in)):
+            is_refusal_lost = call is not None and lost is not None and lost == call.refused_in
+            if call is None or (call.is_refused and not is_refusal_lost):
                 raise Violation("counter", f"it changes by {amount} at {index}; the call is {call}")
+
             first_id = cluster_ids.setdefault(amount, cluster.cluster_id)
             if amount in seen or first_id != cluster.cluster_id:
                 raise Violation("counter", f"{call} has added {amount} again at {index}")

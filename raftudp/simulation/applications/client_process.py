@@ -75,10 +75,18 @@ class _SimulatedLink(SimulatedCaller):
         arrived = self._arrived
         self._arrived = []
         self._completed = []
-        opened = filter(None, map(self._open_packet, arrived))
-        super().receive([packet for packet in opened if self._faults.lets_pass(packet)])
-        if self._has_submitted and (kept := self._faults.take_kept(self._process)):
-            self.receive(kept)
+
+        passed = []
+        for packet in arrived:
+            opened = self._open_packet(packet)
+            if opened and self._faults.lets_pass(opened):
+                passed.append(opened)
+        super().receive(passed)
+
+        if self._has_submitted:
+            kept = self._faults.take_kept(self._process)
+            if kept:
+                self.receive(kept)
         self._has_submitted = False
         return self._completed
 
@@ -190,10 +198,14 @@ class ClientProcess:
             clock_gettime_ns=lambda _clock: 1_000 * loop.now_us,
             time_ns=self.surroundings.time_ns,
         )
-        draws = ("random", "getrandbits", "randbytes")
+        draws = {
+            name: getattr(self.random, name) for name in ("random", "getrandbits", "randbytes")
+        }
+        seeded_draws = [(SystemRandom, name, staticmethod(draw)) for name, draw in draws.items()]
+
         return [
             (clock, "time", time),
-            *((SystemRandom, name, staticmethod(getattr(self.random, name))) for name in draws),
+            *seeded_draws,
             (SigtermHandler, "install", lambda _handler: False),
             (_CLIENT_LOG, "handlers", [self._log]),
             (_CLIENT_LOG, "propagate", False),

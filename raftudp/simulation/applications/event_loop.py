@@ -87,13 +87,16 @@ class SimulatedLoop(asyncio.AbstractEventLoop):
 
     def _run_due(self) -> None:
         while self._timers and self._timers[0][0] <= self.now_us:
-            self._ready.append(heappop(self._timers)[2])
+            _, _, timer = heappop(self._timers)
+            self._ready.append(timer)
+
         outer = asyncio._get_running_loop()
         asyncio._set_running_loop(self)
         try:
             with self._isolated():
                 for _ in range(len(self._ready)):
-                    if not (handle := self._ready.popleft()).cancelled():
+                    handle = self._ready.popleft()
+                    if not handle.cancelled():
                         handle._run()
         finally:
             asyncio._set_running_loop(outer)

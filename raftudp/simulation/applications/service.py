@@ -121,7 +121,8 @@ class Service:
         self.start_producers()
 
     def _start_worker(self, concurrency: int) -> None:
-        self.workers[self._start("worker", partial(self._work, concurrency))] = concurrency
+        worker = self._start("worker", partial(self._work, concurrency))
+        self.workers[worker] = concurrency
 
     def end_worker(self, worker: ClientProcess, ending: Ending) -> None:
         """End a worker, and start another one."""
@@ -205,6 +206,7 @@ class Service:
             return "a producer has not ended"
         if not (self.workers and self._pods.running()):
             return None
+
         latest = max(self._pods.running(), key=lambda one: one.replica.last_applied)
         keys = [key for key, _ in latest.state_machine.store.records.items()]
         jobs = [key for key in keys if key.startswith((WAITING, RUNNING))]
@@ -277,7 +279,8 @@ class Service:
 
     async def _produce(self, process: ClientProcess) -> None:
         calls = (self._put_jobs, self._add_twice)
-        await asyncio.gather(*(self._repeat(call, process) for call in calls))
+        repetitions = [self._repeat(call, process) for call in calls]
+        await asyncio.gather(*repetitions)
 
     async def _repeat(self, call: _Program, process: ClientProcess) -> None:
         while self._is_producing:
@@ -291,7 +294,8 @@ class Service:
         reads several jobs at once and then claims them in turn.
         """
         count = process.random.choice((1, 1, 1, 1, BURST))
-        await asyncio.gather(*(self._put_job(process) for _ in range(count)))
+        puts = [self._put_job(process) for _ in range(count)]
+        await asyncio.gather(*puts)
 
     async def _put_job(self, process: ClientProcess) -> None:
         self._jobs += 1
@@ -319,11 +323,15 @@ class Service:
         client = process.client
         amount, addition = self.records.begin_addition(method)
 
+        def add_amount(old: bytes | None) -> bytes:
+            number = int(old or 0)
+            return b"%d" % (number + amount)
+
         try:
             if method is CounterMethod.INCREMENT:
                 addition.note_result(await client.increment(COUNTER, amount))
             else:
-                item = await client.update(COUNTER, lambda old: b"%d" % (int(old or 0) + amount))
+                item = await client.update(COUNTER, add_amount)
                 assert item is not None, "the function has returned a value"
                 addition.note_result(int(item.value))
         except NotDone:

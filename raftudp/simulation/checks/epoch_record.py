@@ -136,11 +136,14 @@ class EpochRecord:
     ) -> list[MemberChange]:
         before = self.membership
         is_first = not self.memberships or self._begins_an_epoch(index)
+
         self.memberships.append((index, term, membership))
         for identity in membership.identities():
             self.joined_at.setdefault(identity, index)
+
         if is_first:
             return []
+
         found = changes(before, membership)
         for change in found:
             if change.kind == "VACATE" and change.before:
@@ -170,7 +173,11 @@ class EpochRecord:
         nothing = (0, 0, NO_MEMBERSHIP)
         places = (known for known in reversed(self.memberships) if known[0] <= index)
         membership_index, membership_term, membership = next(places, nothing)
-        opened = next((c for i, c in reversed(self.openings) if i <= index), None)
+
+        openings = (cluster for at, cluster in reversed(self.openings) if at <= index)
+        opened = next(openings, None)
+        levels = (level for at, level in self.levels if at <= index)
+
         return SnapshotHead(
             index=index,
             term=self.committed[index - 1].term,
@@ -178,7 +185,7 @@ class EpochRecord:
             membership_index=membership_index,
             membership_term=membership_term,
             opened=opened,
-            level=max((level for i, level in self.levels if i <= index), default=0),
+            level=max(levels, default=0),
         )
 
     def note_revision(self, revision: int, *, is_leader: bool) -> None:

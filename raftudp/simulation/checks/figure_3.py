@@ -95,7 +95,8 @@ def _of_logs(servers: Mapping[str, ServerView]) -> Iterator[Breach]:
     for (one, first), (other, second) in combinations(servers.items(), 2):
         differs_at = 0
         for index, (ours, theirs) in enumerate(zip(first.log, second.log, strict=False), 1):
-            differs_at = differs_at or (index if ours != theirs else 0)
+            if not differs_at and ours != theirs:
+                differs_at = index
             if differs_at and ours.term == theirs.term:
                 fact = (
                     f"{one} and {other} have an entry of term {ours.term} at index {index}, but"

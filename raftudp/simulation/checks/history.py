@@ -175,23 +175,28 @@ def effect(recorded: Recorded) -> Effect:
     is_unknown = recorded.outcome is KnownEffect.UNKNOWN
     argument = recorded.argument
     result = recorded.result
+
     match recorded.operation:
         case OperationKind.READ:
             assert not isinstance(result, bool)
-            return Effect(NOTHING if is_unknown else result, NOTHING, NOTHING)
+            seen: Content = NOTHING if is_unknown else result
+            return Effect(requires=seen, refuses=NOTHING, becomes=NOTHING)
         case OperationKind.WRITE:
             assert isinstance(argument, bytes)
-            return Effect(NOTHING, NOTHING, argument)
+            return Effect(requires=NOTHING, refuses=NOTHING, becomes=argument)
         case OperationKind.DELETE:
             if is_unknown or result is None:
-                return Effect(NOTHING, NOTHING, None)
-            return Effect(NOTHING, None, None) if result else Effect(None, NOTHING, NOTHING)
+                return Effect(requires=NOTHING, refuses=NOTHING, becomes=None)
+            if result:
+                return Effect(requires=NOTHING, refuses=None, becomes=None)
+            return Effect(requires=None, refuses=NOTHING, becomes=NOTHING)
         case OperationKind.COMPARE:
             assert isinstance(argument, CompareArgument)
             expected, new = argument
             if is_unknown or result:
-                return Effect(expected, NOTHING, NOTHING if new == expected else new)
-            return Effect(NOTHING, expected, NOTHING)
+                written: Content = NOTHING if new == expected else new
+                return Effect(requires=expected, refuses=NOTHING, becomes=written)
+            return Effect(requires=NOTHING, refuses=expected, becomes=NOTHING)
         case _:
             assert_never(recorded.operation)
 
@@ -255,9 +260,11 @@ def revisions_violated(operations: Iterable[Recorded]) -> str | None:
 
 def _revision_shared(known: Iterable[Recorded]) -> str | None:
     first: dict[int | None, Recorded] = {}
-    for recorded in sorted(known, key=lambda one: not _is_change(one)):
+    changes_first = sorted(known, key=lambda one: not _is_change(one))
+    for recorded in changes_first:
         if _content(recorded) is NOTHING:
             continue
+
         other = first.setdefault(recorded.revision, recorded)
         if other is not recorded and _is_change(recorded):
             return _pair("two operations have one revision", other, recorded)
@@ -305,7 +312,9 @@ def _returned(recorded: Recorded) -> int:
 
 
 def _later(one: Recorded | None, other: Recorded) -> Recorded:
-    return other if one is None or _revision(other) > _revision(one) else one
+    if one is None or _revision(other) > _revision(one):
+        return other
+    return one
 
 
 def _content(recorded: Recorded) -> Content:

@@ -32,8 +32,10 @@ class IncompleteEntries:
         piece = message_of(received)
         if type(piece) is not EntryPiece:
             return
+
         if type(received) is Run:
             self.counts["piece_runs"] += 1
+
         entry = state.replication.incoming_entries._entries.get(piece.previous_log_index)
         if entry is None:
             return

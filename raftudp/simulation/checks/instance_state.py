@@ -91,9 +91,10 @@ class InstanceState:
             for follower, progress in state.as_leader.progress.items():
                 before = known.get(follower)
                 if before is not None and before[0] is progress:
-                    if progress.match_index == before[1]:
+                    _, match_index_before = before
+                    if progress.match_index == match_index_before:
                         continue
-                    if progress.match_index < before[1]:
+                    if progress.match_index < match_index_before:
                         raise Violation(
                             "monotonic",
                             f"{state.identity}: the match index of {follower} decreased",
@@ -131,7 +132,11 @@ class InstanceState:
         that includes it.
         """
         place = index - self.durable_base
-        return place <= 0 or (place <= len(self.durable) and self.durable[place - 1].term == term)
+        if place <= 0:
+            return True
+        if place > len(self.durable):
+            return False
+        return self.durable[place - 1].term == term
 
     @property
     def durable_index(self) -> Index:
@@ -193,12 +198,14 @@ class InstanceState:
         """Reset the record of the instance's volatile state after a restart of its process."""
         self.state = state
         self.level = max(self.level, state.configuration.level)
+
         self.role = Role.EMPTY
         self.term = state.current_term
         self.cluster = state.cluster
         self.commit_index = 0
         self.base = NOTHING
         self.delivered_index = state.delivered_index
+
         self.match_indexes.clear()
         self.reads.clear()
 

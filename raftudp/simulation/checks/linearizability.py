@@ -90,7 +90,12 @@ def check(operations: Iterable[Recorded], *, states_maximum: int = STATES_MAXIMU
     keys: defaultdict[bytes, list[Recorded]] = defaultdict(list)
     for recorded in operations:
         keys[recorded.key].append(recorded)
-    verdict = Verdict(SearchResult.LINEARIZABLE, len(keys), sum(map(len, keys.values())), 0, ())
+
+    count = sum(len(of_key) for of_key in keys.values())
+    verdict = Verdict(
+        SearchResult.LINEARIZABLE, keys=len(keys), operations=count, states=0, explanations=()
+    )
+
     for key, of_key in sorted(keys.items()):
         answer, states, complaint = _judge(of_key, states_maximum)
         verdict = verdict._replace(states=verdict.states + states)
@@ -114,10 +119,12 @@ def _judge(operations: Sequence[Recorded], states_maximum: int) -> _KeyVerdict:
     complaint = revisions_violated(operations)
     if complaint is not None:
         return _KeyVerdict(SearchResult.VIOLATED, 0, complaint)
+
     search = _Search(operations, states_maximum)
     answer = search.run()
     if answer is SearchResult.LINEARIZABLE:
         return _KeyVerdict(answer, search.states)
+
     lines = search.complaint()
     if answer is SearchResult.VIOLATED:
         core = shrink(operations)
@@ -325,7 +332,10 @@ class _Search:
         deadline = None
 
         i = self._after[self._completed]
-        while i != self._completed and (deadline is None or problem.invoked[i] <= deadline):
+        while i != self._completed:
+            if deadline is not None and problem.invoked[i] > deadline:
+                break
+
             if problem.becomes[i] == _NONE and self._fits(i, value):
                 self._place(i)
             else:
@@ -377,7 +387,8 @@ class _Search:
             if not self._fits(i, value):
                 helped += [(*chain, i) for chain in self._chains(i, deadline)]
             elif problem.requires[i] == problem.refuses[i] == _NONE:
-                direct.append((*(other for other in unnoticed if other != i), i))
+                overwritten = [other for other in unnoticed if other != i]
+                direct.append((*overwritten, i))
             else:
                 direct.append((i,))
 
@@ -391,8 +402,15 @@ class _Search:
             return []
         requires = self._problem.requires
         becomes = self._problem.becomes
-        blind = (i for i in candidates if requires[i] == _NONE)
-        return [i for i in blind if not (self._observers[becomes[i]] or self._wanted[becomes[i]])]
+
+        unnoticed = []
+        for i in candidates:
+            if requires[i] != _NONE:
+                continue
+            written = becomes[i]
+            if not (self._observers[written] or self._wanted[written]):
+                unnoticed.append(i)
+        return unnoticed
 
     def _chains(self, i: int, deadline: int) -> Iterator[tuple[int, ...]]:
         """Yield sequences of operations with unknown outcomes that change the current value so that
@@ -416,12 +434,14 @@ class _Search:
             needed, chain = unfinished.pop()
             for number in self._classes_giving[needed]:
                 u = self._unused(number, deadline)
-                if u != _NONE and self._fits(u, value):
+                if u == _NONE:
+                    continue
+
+                required = problem.requires[u]
+                if self._fits(u, value):
                     yield (u, *chain)
-                elif u != _NONE and all(
-                    problem.requires[u] != problem.becomes[later] for later in chain
-                ):
-                    unfinished.append((problem.requires[u], (u, *chain)))
+                elif all(required != problem.becomes[later] for later in chain):
+                    unfinished.append((required, (u, *chain)))
 
     def _unused(self, number: int, deadline: int) -> int:
         """The first unused operation in the group `_Problem.classes[number]`, if it was invoked by
@@ -429,9 +449,11 @@ class _Search:
         """
         members = self._problem.classes[number]
         used = self._used_of_class[number]
-        if used < len(members) and self._problem.invoked[members[used]] <= deadline:
-            return members[used]
-        return _NONE
+        if used >= len(members):
+            return _NONE
+
+        first_unused = members[used]
+        return first_unused if self._problem.invoked[first_unused] <= deadline else _NONE
 
     # ---- explanations
 
@@ -496,6 +518,7 @@ def shrink(
     plain = [i for i in certain if effect(ordered[i]).refuses is NOTHING]
     if fails(plain):
         certain = plain
+
     size = len(certain) // 2
     while size and states_left > 0:
         length = len(certain)

@@ -119,6 +119,7 @@ class MembershipChecks:
             lately = self._now_us() - HEARD_US_MAXIMUM - delay_us
             if self._died_us.get(identity, lately) >= lately:
                 heard += 1
+
         if heard < majority_of(membership):
             raise Violation(
                 "guard", f"the leader can have heard from only {heard} members of {membership}"
@@ -135,14 +136,20 @@ class MembershipChecks:
         """Check a committed membership. `found` lists its differences from the previous
         membership.
         """
-        if len(found) > 1 or any(change.kind == "SWAP" for change in found):
+        if len(found) > 1 or _has_swap(found):
             raise Violation("memberships", f"one step changes {found}")
-        for kind, name, instance_id in ((c.kind, c.name, c.after) for c in found):
-            self.counts[kind] += 1
+
+        for change in found:
+            self.counts[change.kind] += 1
+            name, _, instance_id = change
             if instance_id and ServerId(name, instance_id) in epoch_record.vacated:
                 raise Violation(
                     "incarnation", f"{name} has its old instance {instance_id.hex()} again"
                 )
+
+
+def _has_swap(found: list[MemberChange]) -> bool:
+    return any(change.kind == "SWAP" for change in found)
 
 
 def _check_one_step(before: Membership, new: Membership, found: list[MemberChange]) -> None:
@@ -150,7 +157,7 @@ def _check_one_step(before: Membership, new: Membership, found: list[MemberChang
     that no instance directly replaces another.
     """
     touched = {member.name for member in set(before.members) ^ set(new.members)}
-    if len(touched) > 1 or any(change.kind == "SWAP" for change in found):
+    if len(touched) > 1 or _has_swap(found):
         raise Violation("memberships", f"one step from {before} to {new}")
 
 
@@ -158,9 +165,12 @@ def check_vacated(before: Membership, new: Membership) -> None:
     """Check that a member without a running replica keeps the ID of its last instance."""
     for member in new.members:
         old = before.member(member.name)
-        if old is not None and member.vacated != (
-            old.instance_id if member.instance_id is None and old.instance_id else old.vacated
-        ):
+        if old is None:
+            continue
+
+        is_newly_vacant = member.instance_id is None and old.instance_id
+        last_instance = old.instance_id if is_newly_vacant else old.vacated
+        if member.vacated != last_instance:
             raise Violation(
                 "memberships", f"{member.name} loses its last instance: {before}, {new}"
             )

@@ -35,6 +35,9 @@ class Crash(Exception):
 def first_difference(one: bytes, other: bytes) -> str:
     """The first difference between two states, with some bytes around it."""
     pairs = enumerate(zip(one, other, strict=False))
-    place = next((at for at, (a, b) in pairs if a != b), min(len(one), len(other)))
+    differences = (at for at, (ours, theirs) in pairs if ours != theirs)
+    shorter_bytes = min(len(one), len(other))
+    place = next(differences, shorter_bytes)
+
     some = slice(max(0, place - 30), place + 50)
     return f"{one[some]!r} and {other[some]!r}"

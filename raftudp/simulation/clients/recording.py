@@ -32,13 +32,15 @@ def recorded(done: Iterable[Done]) -> list[Recorded]:
     answer, keys that may expire, and calls of the user's state machine are left out.
     """
     clients: dict[str, int] = {}
-    return [
-        each
-        for one in done
-        if one.outcome is not CallOutcome.FAILED
-        for each in _recorded(one, clients.setdefault(one.client, len(clients)))
-        if not each.key.startswith(LEASED_PREFIX)
-    ]
+    history: list[Recorded] = []
+    for one in done:
+        if one.outcome is CallOutcome.FAILED:
+            continue
+
+        process = clients.setdefault(one.client, len(clients))
+        operations = _recorded(one, process)
+        history += [each for each in operations if not each.key.startswith(LEASED_PREFIX)]
+    return history
 
 
 def _recorded(done: Done, process: int) -> Iterator[Recorded]:
@@ -89,11 +91,13 @@ def _parts(
     only if it has a single condition, because otherwise the failed condition is unknown.
     `models.witness` checks all keys together, and the conditions on revisions.
     """
-    values = {
-        key: None if isinstance(content, int) else content
-        for key, content in transaction.expected
-        if not content or isinstance(content, bytes)
-    }
+    values: dict[bytes, bytes | None] = {}
+    for key, content in transaction.expected:
+        if isinstance(content, bytes):
+            values[key] = content
+        elif not content:  # the revision 0 means that the key is absent
+            values[key] = None
+
     if is_refused and not len(transaction.expected) == len(values) == 1:
         return
 

@@ -76,13 +76,17 @@ class Watcher(SimulatedCaller):
         if moment.cluster is not None and self._cluster is not None:
             if moment.cluster.cluster_id != self._cluster.cluster_id:
                 self._continue_elsewhere()  # a session stays with its cluster
+
         now_us = self._schedule.now_us
         request = self._progress.next_request(TIMEOUT_US / 1_000_000)
         if isinstance(request, ListKeys):
             self._committed_before = moment.committed
         self._cluster = moment.cluster
-        if self._prefix != LEADER_PREFIX and (servers := self._session._watched):
+
+        servers = self._session._watched
+        if self._prefix != LEADER_PREFIX and servers:
             servers.failed_leader = self._session._search.leader
+
         self._handle = self._session.submit(request, now_us, now_us + TIMEOUT_US)
         self._settle()
 

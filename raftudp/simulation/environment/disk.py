@@ -35,10 +35,14 @@ class SimulatedFile:
     def write(self, offset: int, data: bytes) -> None:
         """Write to the cache of the operating system."""
         self._disk.operate()
-        self.data.extend(bytes(max(0, offset - len(self.data))))
+
+        gap_bytes = max(0, offset - len(self.data))
+        self.data.extend(bytes(gap_bytes))
         self.data[offset : offset + len(data)] = data
+
+        first = offset // SECTOR_BYTES
         last = (offset + len(data) - 1) // SECTOR_BYTES
-        self.dirty.update(range(offset // SECTOR_BYTES, last + 1))
+        self.dirty.update(range(first, last + 1))
 
     def sync(self) -> None:
         """Make all writes durable.
@@ -56,7 +60,8 @@ class SimulatedFile:
 
     def _harden(self, sector: int) -> None:
         begin = sector * SECTOR_BYTES
-        self.durable.extend(bytes(max(0, begin - len(self.durable))))
+        gap_bytes = max(0, begin - len(self.durable))
+        self.durable.extend(bytes(gap_bytes))
         self.durable[begin : begin + SECTOR_BYTES] = self.data[begin : begin + SECTOR_BYTES]
 
     def size(self) -> int:
@@ -103,16 +108,20 @@ class SimulatedFile:
             return
 
         if kind == 0:
-            data[random.randrange(len(data))] ^= 1 << random.randrange(8)
+            offset = random.randrange(len(data))
+            bit = random.randrange(8)
+            data[offset] ^= 1 << bit
         elif kind == 1:
             sectors = range(0, len(data), SECTOR_BYTES)
             sector = random.choice(sectors)
-            written = [s for s in sectors if any(data[s : s + SECTOR_BYTES]) and s != sector]
+            others = [begin for begin in sectors if begin != sector]
+            written = [begin for begin in others if any(data[begin : begin + SECTOR_BYTES])]
             if written:
                 source = random.choice(written)
                 data[sector : sector + SECTOR_BYTES] = data[source : source + SECTOR_BYTES]
         else:
-            del data[random.randrange(len(data)) :]
+            kept_bytes = random.randrange(len(data))
+            del data[kept_bytes:]
 
         self.data[:] = data
 
@@ -234,6 +243,7 @@ class SimulatedFiles:
             if kept < len(self._history):
                 self.files, self.aside = self._history[kept]
         self._history.clear()
+
         survival = random.choice((0.0, 0.5, 0.9, 1.0))
         for name in self.names():
             self.files[name].lose(lambda _: random.random() < survival)

@@ -50,5 +50,6 @@ class EventQueue:
             made += 1
             if made > EVENTS_MAXIMUM:
                 raise Stuck(f"{made} events up to {self.now_us / 1e6:.3f} s: a storm of messages")
+
         self.now_us = end_us
         return made

@@ -40,10 +40,15 @@ class Uplinks:
         link = self._link
         size_bytes = self._size_of(packet)
         self.sent_bytes[source] += size_bytes
+
         begins_ns = max(self._free_ns.get(source, 0), now_us * 1_000)
         if begins_ns > (now_us + link.queue_us) * 1_000:
             return None
-        ends_ns = self._free_ns[source] = begins_ns + size_bytes * 10**9 // link.bytes_per_second
+
+        sending_ns = size_bytes * 10**9 // link.bytes_per_second
+        ends_ns = begins_ns + sending_ns
+        self._free_ns[source] = ends_ns
+
         if link.loss and self._random.random() < link.loss:
             return None
         return ends_ns // 1_000 + link.rtt_us // 2

@@ -33,12 +33,14 @@ def slow_down_leader_disk(
     leaders = [one for one in pods.running() if one.state.role is Role.LEADER]
     if not leaders:
         return 0
+
     name = max(leaders, key=lambda one: one.state.current_term).name
     period_us = random.randint(*PERIOD_US)
     hangs = random.random() < 0.6
     extra_sync_us[name] = period_us if hangs else random.choice(SLOW_SYNCS_US)
     schedule.after(period_us, extra_sync_us.clear)
     head_start_us = random.choice(HEAD_STARTS_US)
+
     others = [one.name for one in pods.running() if one.name != name]
     if others and random.random() < 0.5:
         second = random.choice(others)
@@ -49,4 +51,5 @@ def slow_down_leader_disk(
                 extra_sync_us[second] = period_us - delay_us
 
         schedule.after(delay_us, hang_too)
+
     return head_start_us

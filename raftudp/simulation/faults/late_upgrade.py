@@ -52,9 +52,8 @@ class LateUpgrade:
         self._random = random
         self._pods = pods
         self._may_advance = may_advance
-        self._last_level = random.choice(
-            (SERVING_LEVEL, SERVING_LEVEL - 1, random.randrange(SERVING_LEVEL))
-        )
+        any_old_level = random.randrange(SERVING_LEVEL)
+        self._last_level = random.choice((SERVING_LEVEL, SERVING_LEVEL - 1, any_old_level))
         self._written = 0
         self._is_active = True
 
@@ -88,12 +87,18 @@ class LateUpgrade:
         if state.log.level < self._last_level and random.random() < 0.5:
             level = random.randint(state.log.level + 1, self._last_level)
             replication.append(state, [Entry(state.current_term, EntryKind.LEVEL, level)])
+
         client = random.randbytes(16)
-        opened_at = append_in_parts(state, Command(client, 0, 0, 0, OpenSession()))
+        opening = Command(
+            client, opened_at=0, sequence=0, first_incomplete=0, operation=OpenSession()
+        )
+        opened_at = append_in_parts(state, opening)
+
         key = random.choice(KEYS)
         for sequence in range(1, random.randint(2, 6)):
             operation = self._draw_operation(key, state.log.last_index)
-            append_in_parts(state, Command(client, opened_at, sequence, 1, operation))
+            command = Command(client, opened_at, sequence, first_incomplete=1, operation=operation)
+            append_in_parts(state, command)
 
     def _draw_operation(self, key: bytes, last_index: int) -> Operation:
         self._written += 1
@@ -106,7 +111,7 @@ class LateUpgrade:
             Delete(key),
             Transaction(((key, last_index),), ((key, value),), ()),
             PutWithTtl(key, value, TTL_MS_MINIMUM, None, None),
-            Txn((), (PutKey(key, value, 0, False, False),), ()),
+            Txn((), (PutKey(key, value),), ()),
         )
         return self._random.choice(operations)
 
@@ -122,6 +127,8 @@ def append_in_parts(state: State, command: Command) -> int:
     """Append a command, in parts if it is large. Returns the index of its last entry."""
     term = state.current_term
     data = encode_command(command)
-    *parts, last = (data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES))
+    offsets = range(0, len(data), PART_BYTES)
+    *parts, last = (data[at : at + PART_BYTES] for at in offsets)
+
     entries = [Entry(term, EntryKind.COMMAND_PART, part) for part in parts]
     return replication.append(state, [*entries, Entry(term, EntryKind.COMMAND, last)])

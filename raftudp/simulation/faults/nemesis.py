@@ -105,7 +105,8 @@ class Nemesis:
             return
         processes = self._pods.running()
         if processes:
-            self._random.choice(self._faults)(processes)
+            cause = self._random.choice(self._faults)
+            cause(processes)
         self._wait()
 
     def _wait_to_release(self) -> None:
@@ -145,9 +146,9 @@ class Nemesis:
 
     def _stop(self, processes: list[Process]) -> None:
         """Stop one replica, or two at once."""
-        for victim in self._random.sample(
-            processes, min(len(processes), self._random.choice((1, 2)))
-        ):
+        wanted = self._random.choice((1, 2))
+        count = min(len(processes), wanted)
+        for victim in self._random.sample(processes, count):
             victim.stop(leaves=False)
 
     def _scale(self, processes: list[Process]) -> None:
@@ -156,6 +157,7 @@ class Nemesis:
         draw = random.random()
         free = [name for name in NAMES if name not in pods.wanted]
         dismissed = self._administrators.dismissed()
+
         if dismissed and draw < 0.4:
             self._administrators.change_member(random.choice(dismissed), removes=False)
         elif draw < 0.55 and len(pods.wanted) < MEMBERS_WANTED_MAXIMUM:
@@ -176,11 +178,11 @@ class Nemesis:
 
         members = [process for process in processes if process.state.is_member]
         least = (len(members) + 1) // 2
-        count = (
-            len(members)
-            if self._random.random() < 0.1
-            else self._random.randint(least, max(least, len(members) - 1))
-        )
+        if self._random.random() < 0.1:
+            count = len(members)
+        else:
+            most = max(least, len(members) - 1)
+            count = self._random.randint(least, most)
 
         for victim in self._random.sample(members, count):
             victim.plan_data_loss(after_points=self._random.randrange(BOUNDARIES_MAXIMUM))
@@ -192,7 +194,8 @@ class Nemesis:
         self._schedule.after(self._random.randrange(PAUSE_US_MAXIMUM), victim.resume)
 
     def _send_crowd(self, _: list[Process]) -> None:
-        for crowd in self._random.sample(self._crowds, self._random.randint(1, len(self._crowds))):
+        count = self._random.randint(1, len(self._crowds))
+        for crowd in self._random.sample(self._crowds, count):
             crowd.rush(self._random.choice(tuple(Rush)))
 
     def _slow_down_disks(self, processes: list[Process]) -> None:
@@ -226,8 +229,9 @@ class Nemesis:
         If all jump, every follower misses its leader at once, and elections collide.
         """
         ahead_us = self._random.randrange(JUMP_US_MAXIMUM)
-        everyone = self._random.random() < 0.5
-        for process in processes if everyone else [self._random.choice(processes)]:
+        is_for_all = self._random.random() < 0.5
+        victims = processes if is_for_all else [self._random.choice(processes)]
+        for process in victims:
             process.jump_clock(ahead_us)
 
     def _transfer(self, processes: list[Process]) -> None:
@@ -365,6 +369,6 @@ class Nemesis:
         any.
         """
         leaders = [p for p in processes if p.replica.latest_status.leader == p.identity]
-        return self._random.choice(
-            leaders if leaders and self._random.random() < 0.5 else processes
-        )
+        if leaders and self._random.random() < 0.5:
+            return self._random.choice(leaders)
+        return self._random.choice(processes)

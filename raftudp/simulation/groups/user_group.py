@@ -41,7 +41,8 @@ class GroupEnvironment:
 
     def for_new_user(self) -> CallerEnvironment:
         """Create the environment of a user who is given all servers that may run."""
-        return self.new_environment(NAMES if self.has(Fault.SCALING) else self.pods.wanted)
+        servers = NAMES if self.has(Fault.SCALING) else self.pods.wanted
+        return self.new_environment(servers)
 
     def connect(self, *users: SimulatedCaller) -> None:
         """Let the network deliver answers to these users."""

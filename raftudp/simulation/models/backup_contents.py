@@ -35,7 +35,8 @@ def contents_of(slices: Iterable[object]) -> Contents:
     contents = Contents()
     for one in slices:
         if isinstance(one, RecordsSlice):
-            contents.keys.update(zip(one.keys, map(key_value_of, *one, strict=True), strict=True))
+            items = map(key_value_of, *one, strict=True)
+            contents.keys.update(zip(one.keys, items, strict=True))
         elif isinstance(one, TtlsSlice):
             contents.timed.update(one.keys)
             times = zip(one.keys, map(ttl_from, one.records), strict=True)

@@ -39,12 +39,15 @@ def select(keys: ModelKeys, key: bytes, end: bytes) -> ModelItems:
     """The items of `keys` in the etcd-style range from `key` to `end`, sorted by key. Internal
     keys, below `raftudp/`, are left out.
     """
-    return tuple(
-        keys[each]
-        for each in sorted(keys)
-        if (each == key if not end else key <= each and (end == b"\0" or each < end))
-        and not each.startswith(b"raftudp/")
-    )
+    if not end:
+        in_range = [each for each in keys if each == key]
+    elif end == b"\0":
+        in_range = [each for each in keys if key <= each]
+    else:
+        in_range = [each for each in keys if key <= each < end]
+
+    visible = sorted(each for each in in_range if not each.startswith(b"raftudp/"))
+    return tuple(keys[each] for each in visible)
 
 
 class KeyspaceModel:
@@ -119,11 +122,12 @@ class KeyspaceModel:
         """
         revision = index + self.offset
         before = self.keys.pop(key, None)
+
         if value is not None:
-            counted = before if self._is_enabled else None
-            created, version = (
-                (counted.create_revision, counted.version) if counted else (revision, 0)
-            )
+            if self._is_enabled and before:
+                created, version = before.create_revision, before.version
+            else:
+                created, version = revision, 0
             if not self._keeps_version:
                 version += 1
             self.keys[key] = KeyValue(
@@ -135,6 +139,7 @@ class KeyspaceModel:
                 lease=self._lease,
             )
             self._written_at[key] = index
+
         self.events.append((revision, key, self.keys.get(key), before))
         self.note_moment(index)
 
@@ -154,7 +159,8 @@ class KeyspaceModel:
 
     def at_revision(self, revision: int) -> KeysAt:
         """The state at a revision."""
-        return self.moments[bisect_right(self.moments, revision, key=lambda one: one.revision) - 1]
+        first_later = bisect_right(self.moments, revision, key=lambda one: one.revision)
+        return self.moments[first_later - 1]
 
     def execute(self, index: int, operation: commands.KeyspaceOperation) -> None:
         """Apply the command at log index `index` to the model. The caller filters out duplicates of
@@ -211,7 +217,8 @@ class KeyspaceModel:
 
         changes = switched.changes(index + self.offset)
         for key, item in changes.items():
-            self.events.append((index + self.offset, key, item, self.keys.pop(key, None)))
+            before = self.keys.pop(key, None)
+            self.events.append((index + self.offset, key, item, before))
             if item is not None:
                 self.keys[key] = item
                 self._written_at[key] = index
@@ -250,18 +257,23 @@ class KeyspaceModel:
         within = operation.within
         leases = set(_leases_of(operation)) - {0}
         keys = [key for key, item in self.keys.items() if item.lease in leases]
-        return within is None or all(key.startswith(within) for key in keys)
+        if within is None:
+            return True
+        return all(key.startswith(within) for key in keys)
 
     def _increment(self, operation: commands.Increment, index: int) -> None:
         key, by, lease, ttl_ms = operation
         before = self.keys.get(key)
         digits = before.value.removeprefix(b"-") if before else b"0"
-        if not (digits.isdigit() and len(digits) <= 18) or key.startswith(b"raftudp/"):
+        is_number = digits.isdigit() and len(digits) <= 18
+        if not is_number or key.startswith(b"raftudp/"):
             return
 
-        number = by + (int(before.value) if before else 0)
+        old_number = int(before.value) if before else 0
+        number = old_number + by
+        is_too_long = abs(number) >= 10**18
         grants = not before and lease and ttl_ms
-        if len(str(abs(number))) > 18 or (grants and lease in self.leases):
+        if is_too_long or (grants and lease in self.leases):
             return
 
         if grants:
@@ -278,11 +290,14 @@ class KeyspaceModel:
         key, expected, value, created, version, lease, _, kept = operation
         before = self.keys.get(key)
         now = index + self.offset
+
         if (before and before.value) != expected:
             return
         if lease and lease not in self.leases:
-            self._delete([key] if before else [], index)
+            if before:
+                self._delete([key], index)
             return
+
         modified = min(kept or now, now)
         self._change(key, index, value)
         self.keys[key] = KeyValue(
@@ -293,6 +308,7 @@ class KeyspaceModel:
             version=version,
             lease=lease,
         )
+
         self.events[-1] = (now, key, self.keys[key], before)
         self.note_moment(index)
 
@@ -333,26 +349,30 @@ class KeyspaceModel:
         steps = list(_steps(branches, keys, succeeded))
 
         for step in steps:
-            if isinstance(step, commands.PutKey) and (
-                (step.lease and step.lease not in self.leases)
-                or ((step.keeps_value or step.keeps_lease) and step.key not in keys)
-            ):
+            if not isinstance(step, commands.PutKey):
+                continue
+            if step.lease and step.lease not in self.leases:
+                return None
+            needs_old_item = step.keeps_value or step.keeps_lease
+            if needs_old_item and step.key not in keys:
                 return None
 
         read = []
         for step in steps:
             if isinstance(step, commands.GetRange):
-                read.append(select(keys, step.key, step.end)[: step.limit])
+                items = select(keys, step.key, step.end)
+                read.append(items[: step.limit])
             elif isinstance(step, commands.DeleteRange):
-                self._delete([item.key for item in select(keys, *step)], index)
+                items = select(keys, *step)
+                self._delete([item.key for item in items], index)
             elif isinstance(step, commands.PutKey):
                 self._lease = keys[step.key].lease if step.keeps_lease else step.lease
-                self._change(
-                    step.key, index, keys[step.key].value if step.keeps_value else step.value
-                )
+                value = keys[step.key].value if step.keeps_value else step.value
+                self._change(step.key, index, value)
                 self._lease = 0
                 if branches.ttl_ms and not (step.lease or step.keeps_lease):
                     self._begin_time(step.key, index)
+
         return Execution(tuple(succeeded), tuple(read))
 
 
@@ -369,8 +389,13 @@ def _steps(
 ) -> Iterator[commands.Step]:
     holds = all(_holds(compare, keys) for compare in branches.compares)
     succeeded.append(holds)
-    for step in branches.success if holds else branches.failure:
-        yield from _steps(step, keys, succeeded) if isinstance(step, commands.Txn) else [step]
+
+    branch = branches.success if holds else branches.failure
+    for step in branch:
+        if isinstance(step, commands.Txn):
+            yield from _steps(step, keys, succeeded)
+        else:
+            yield step
 
 
 def _holds(compare: commands.Compare, keys: ModelKeys) -> bool:

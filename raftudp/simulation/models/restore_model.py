@@ -67,7 +67,8 @@ class Switched:
             return False
         is_held = self.earlier[key].lease in self.living and self.rule is not LeaseRule.BACKUP
         keeps_reserved = self.begin.source is Source.ETCD or key in self.earlier_timed
-        is_own = key.startswith(RESERVED if keeps_reserved else NO_DATA)
+        own_prefixes = RESERVED if keeps_reserved else NO_DATA
+        is_own = key.startswith(own_prefixes)
         return is_held or is_own or self._is_left_alone(key)
 
     def ends_watch(self, prefix: bytes) -> bool:
@@ -140,7 +141,9 @@ class Switched:
 
 def logins_value(signed_out: list[int]) -> bytes:
     """Encode the JSON value of a logins key that lists the sessions `signed_out` as ended."""
-    return json.dumps({"counters": [], "signed_out": sorted(set(signed_out))}).encode()
+    sessions = sorted(set(signed_out))
+    text = json.dumps({"counters": [], "signed_out": sessions})
+    return text.encode()
 
 
 def _with_sign_outs(earlier: KeyValue, saved: KeyValue, revision: int) -> dict[bytes, KeyValue]:
@@ -185,7 +188,8 @@ class RestoreModel:
 
     @property
     def _is_closed(self) -> bool:
-        return self._closings[-1][1]
+        _, is_closed = self._closings[-1]
+        return is_closed
 
     def refuses(self, operation: commands.Operation) -> bool:
         """Whether a pending restore refuses `operation`, the next command in the log. Also records
@@ -203,7 +207,8 @@ class RestoreModel:
                 self._revoked |= {key}
                 return False
             case commands.Transaction(_, puts, deletes):
-                return not all(key.startswith(NO_DATA) for key in (*dict(puts), *deletes))
+                changed = (*dict(puts), *deletes)
+                return not all(key.startswith(NO_DATA) for key in changed)
             case _:
                 return not getattr(operation, "key", b"").startswith(NO_DATA)
 
@@ -219,7 +224,8 @@ class RestoreModel:
                 is_left_alone = key.startswith(keeping.prefixes) and not key.startswith(RESERVED)
                 return is_left_alone or (keeps_leases and self._keys[key].lease in self._leases)
             case commands.Transaction(_, (), deletes):
-                return all(self._only_releases(commands.Delete(key), keeping) for key in deletes)
+                deletions = (commands.Delete(key) for key in deletes)
+                return all(self._only_releases(one, keeping) for one in deletions)
             case keyspace.Txn(_, success, failure):
                 return all(self._only_releases(one, keeping) for one in (*success, *failure))
             case _:
@@ -234,10 +240,15 @@ class RestoreModel:
         # A recovery may have lost the entry that finished this restore. The new epoch must begin
         # above the revisions that this entry would have created.
         begin = self._pending
-        clock = advance.minimum - 2**20 * advance.epoch
-        if begin is None or (least := _revision_minimum(begin, next_revision, 0)) is None:
+        if begin is None:
             return advance
-        stepped = max(least, next_revision + 2**20) + 2**20 * (advance.epoch - epoch)
+        least = _revision_minimum(begin, next_revision, clock=0)
+        if least is None:
+            return advance
+
+        after_switch = max(least, next_revision + 2**20)
+        stepped = after_switch + 2**20 * (advance.epoch - epoch)
+        clock = advance.minimum - 2**20 * advance.epoch
         by_clock = clock + 2**20 * (begin.epoch + 1)
         return advance._replace(minimum=max(advance.minimum, stepped, by_clock))
 
@@ -271,10 +282,19 @@ class RestoreModel:
                 return Outcome.DIFFERENT
 
             contents = contents_of(one for number in numbers for one in self._blocks[number].slices)
-            earlier = dict(self._keys), frozenset(key for key in self._keys if key in self._timed)
-            state = *earlier, self._is_closed, self._revoked, frozenset(self._leases)
-            self.switches.append(Switched(index, begin, operation, contents, *state))
-            self._switch(self.switches[-1])
+            switched = Switched(
+                index=index,
+                begin=begin,
+                command=operation,
+                contents=contents,
+                earlier=dict(self._keys),
+                earlier_timed=frozenset(key for key in self._keys if key in self._timed),
+                was_closed=self._is_closed,
+                revoked=self._revoked,
+                living=frozenset(self._leases),
+            )
+            self.switches.append(switched)
+            self._switch(switched)
 
         self._revoked = frozenset()
         self._continue_with(None, index, is_closed=False)
@@ -283,10 +303,12 @@ class RestoreModel:
     def _begin(self, index: int, begin: BeginRestore) -> Outcome:
         if begin.machine and not self._has_machine:
             return Outcome.WRONG_MACHINE
+
         kept = RESERVED if begin.source is Source.ETCD else NO_DATA
         is_empty = all(key.startswith(kept) for key in self._keys)
         if begin.expects_empty and not is_empty:
             return Outcome.DIFFERENT
+
         is_closed = is_empty and (begin.expects_empty or self._is_closed)
         self._continue_with(begin, index, is_closed=is_closed)
         return Outcome.DONE
@@ -314,5 +336,7 @@ class RestoreModel:
 def _revision_minimum(begin: BeginRestore, next_revision: int, clock: int) -> int | None:
     if begin.source is Source.SAME_CLUSTER and begin.revision < next_revision:
         return None
-    ahead = begin.revision + (2**32 if begin.source is Source.ETCD else 2**20)
+
+    margin = 2**32 if begin.source is Source.ETCD else 2**20
+    ahead = begin.revision + margin
     return max(ahead, clock) + 2**20 * (begin.epoch + 1)

@@ -109,6 +109,7 @@ class Blocks:
         random = self._random
         fragments = whole.each()
         at = random.randrange(len(fragments))
+
         draw = random.random()
         if draw < 0.3:
             del fragments[at]
@@ -117,7 +118,8 @@ class Blocks:
             fragments.insert(at, fragments[at])
             self.counts["fragments_doubled"] += 1
         elif draw < 0.7:
-            fragments[at - 1], fragments[at] = fragments[at], fragments[at - 1]
+            previous = at - 1
+            fragments[previous], fragments[at] = fragments[at], fragments[previous]
             self.counts["fragments_swapped"] += 1
 
         # The kernel joins no datagram behind a short one.

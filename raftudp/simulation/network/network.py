@@ -205,11 +205,14 @@ class Network:
         if self._burst:
             way = (source, destination, self._schedule.now_us)
             latest = self._latest.get(is_copy)
-            if latest is not None and latest[0] == way and self._draw() < self._burst:
-                luck = latest[1]
+            if latest is not None:
+                latest_way, latest_luck = latest
+                if latest_way == way and self._draw() < self._burst:
+                    luck = latest_luck
             self._latest[is_copy] = (way, luck)
 
-        when_us = due_us + DELAY_US_MINIMUM + int(luck * luck * luck * spread_us)
+        random_delay_us = int(luck * luck * luck * spread_us)
+        when_us = due_us + DELAY_US_MINIMUM + random_delay_us
         if extra := self.extra_delay_us:
             when_us += max(extra.get(source, 0), extra.get(destination, 0))
         if self._clogged:
@@ -235,7 +238,9 @@ class Network:
         arriving = self._arriving.pop(place)
         if len(arriving) > 1:
             arriving.sort(key=itemgetter(0))
-        self._deliver(place[0], [packet for _, packet in arriving])
+
+        destination, _ = place
+        self._deliver(destination, [packet for _, packet in arriving])
 
     # ---- how packets travel
 
@@ -285,9 +290,9 @@ class Network:
     def _hold(self, held: HeldPacket) -> None:
         self._held_packets.append(held)
         if len(self._held_packets) > HELD_MAXIMUM:
-            self._release_packet(
-                self._held_packets.pop(self._random.randrange(len(self._held_packets)))
-            )
+            position = self._random.randrange(len(self._held_packets))
+            released = self._held_packets.pop(position)
+            self._release_packet(released)
 
     def release(self, source: str | None = None) -> None:
         """Schedule held-back messages for delivery at random later times: the messages from

@@ -73,6 +73,7 @@ def packet_bytes(packet: object) -> int:
         return IP_HEADER_BYTES * len(packet.each()) + len(packet.data)
     if isinstance(packet, LossReport):
         return IP_HEADER_BYTES + ENVELOPE_BYTES
+
     if isinstance(packet, AddressedMessage):
         body = encode_message(packet.message)
     elif isinstance(packet, RequestPacket):
@@ -121,6 +122,7 @@ class PlainTransport:
         """The messages and requests in these packets."""
         if len(packets) == 1 and type(packets[0]) is AddressedMessage:
             return cast("Sequence[AddressedMessage]", packets), ()  # the most frequent case
+
         addressed_messages: list[AddressedMessage] = []
         requests: list[ReceivedRequest] = []
         mine = self._process.state.cluster
@@ -131,6 +133,7 @@ class PlainTransport:
                 named = packet.request.cluster
                 if named is None or mine is None or named.cluster_id == mine.cluster_id:
                     self._take(packet.request, requests)
+
         return join_runs(addressed_messages), join_runs(requests, 1)
 
     def _take(self, received: ReceivedRequest, requests: list[ReceivedRequest]) -> None:

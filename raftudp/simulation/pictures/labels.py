@@ -46,11 +46,13 @@ def entry_text(entry: Entry) -> str:
     """A short description of a log entry's content, such as `x=1`."""
     if entry.kind is not EntryKind.COMMAND or not isinstance(entry.data, bytes):
         return _KINDS.get(entry.kind, entry.kind.name.lower())
+
     try:
         operation = decode_command(entry.data).operation
     except DecodeError:  # a script proposes plain text, and the last part of a command is none
         text = entry.data.decode("ascii", "replace").partition(" ")[0]
         return _shortened(text) if text.isascii() and text.isprintable() else "part"
+
     if isinstance(operation, Put | PutWithTtl | CompareAndSet):
         return _shortened(f"{_text(operation.key)}={_text(operation.value)}")
     if isinstance(operation, Delete):
@@ -77,9 +79,11 @@ def message_label(message: Message) -> tuple[MessageKind, str]:
         case messages.RequestVote() | messages.TimeoutNow():
             return MessageKind.ELECTION, type(message).__name__
         case messages.RequestPreVoteResponse(vote_granted=is_granted):
-            return MessageKind.ELECTION, "yes" if is_granted else "no"
+            answer = "yes" if is_granted else "no"
+            return MessageKind.ELECTION, answer
         case messages.RequestVoteResponse(vote_granted=is_granted):
-            return MessageKind.ELECTION, "vote" if is_granted else "no vote"
+            answer = "vote" if is_granted else "no vote"
+            return MessageKind.ELECTION, answer
         case AppendEntries() | AppendEntriesResponse():
             return _replication_label(message)
         case EntryPiece() | EntryPiecesReceived():
@@ -98,11 +102,18 @@ def piece_text(message: EntryPiece | EntryPiecesReceived) -> str:
     if isinstance(message, EntryPiece):
         count = -(-message.entry_bytes // message.piece_bytes)
         return f"piece {message.number + 1}/{count} {entry}"
+
     runs = zip(message.runs[::2], message.runs[1::2], strict=True)
-    numbers = ", ".join(f"{end}" if at + 1 == end else f"{at + 1}-{end}" for at, end in runs)
+    numbers = ", ".join(_range_text(at + 1, end) for at, end in runs)
     if not numbers:
         return f"I have no piece {entry}"
-    return f"I have {'piece' if numbers.isdigit() else 'pieces'} {numbers} {entry}"
+
+    noun = "piece" if numbers.isdigit() else "pieces"
+    return f"I have {noun} {numbers} {entry}"
+
+
+def _range_text(first: int, last: int) -> str:
+    return f"{last}" if first == last else f"{first}-{last}"
 
 
 def _replication_label(
@@ -114,7 +125,8 @@ def _replication_label(
             return MessageKind.HEARTBEAT, f"heartbeat {after}"
         if len(message.entries) > ENTRIES_NAMED:
             return MessageKind.ENTRIES, f"{len(message.entries)} entries {after}"
-        return MessageKind.ENTRIES, f"[{', '.join(map(entry_text, message.entries))}] {after}"
+        entries = ", ".join(map(entry_text, message.entries))
+        return MessageKind.ENTRIES, f"[{entries}] {after}"
 
     if message.success:
         return MessageKind.ENTRIES, f"ok up to {message.match_index}"
@@ -131,8 +143,10 @@ def message_text(message: Message) -> str:
     match message:
         case AppendEntries():
             entries = ", ".join(map(entry_text, message.entries[:8])) or "no entries"
+            if len(message.entries) > 8:
+                entries += ", …"
             return (
-                f"{name} of term {message.term}: {entries}{', …' if message.entries[8:] else ''}"
+                f"{name} of term {message.term}: {entries}"
                 f" after index {message.previous_log_index} of term {message.previous_log_term};"
                 f" committed up to {message.leader_commit}"
             )
@@ -142,7 +156,7 @@ def message_text(message: Message) -> str:
                 f" of term {message.last_log_term}"
             )
         case _:
-            label = message_label(message)[1]
+            _, label = message_label(message)
             return name if label == name else f"{name}: {label}"
 
 

@@ -20,8 +20,12 @@ class Links:
         """Yield timeline events for the changes in connectivity since the last call. A server that
         cannot reach a majority gets `cut_off`; a server that lacks only some links gets `link_cut`.
         """
-        apart = {a: [b for b in servers if is_cut(a, b) or is_cut(b, a)] for a in servers}
-        cut_off = {name for name in servers if 2 * len(apart[name]) >= len(servers)}
+        apart: dict[str, list[str]] = {}
+        cut_off: set[str] = set()
+        for name in servers:
+            apart[name] = [other for other in servers if is_cut(name, other) or is_cut(other, name)]
+            if 2 * len(apart[name]) >= len(servers):
+                cut_off.add(name)
 
         for name in servers:
             others = [other for other in apart[name] if other not in cut_off]

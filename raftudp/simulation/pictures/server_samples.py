@@ -27,7 +27,10 @@ class _Timer(NamedTuple):
     def percent_at(self, clock_us: int) -> int:
         if self.deadline_us == NEVER or not self.timeout_us:
             return 0
-        return min(max(100 - 100 * (self.deadline_us - clock_us) // self.timeout_us, 0), 100)
+
+        left_us = self.deadline_us - clock_us
+        elapsed_percent = 100 - 100 * left_us // self.timeout_us
+        return min(max(elapsed_percent, 0), 100)
 
 
 class ServerSamples:
@@ -53,8 +56,10 @@ class ServerSamples:
             percent = before.percent_at(clock_us)
             if percent and at_us > before.at_us:
                 self.ramps.append(Ramp(server, before.at_us, at_us, before.percent, percent))
+
         timer = _Timer(at_us, 0, state.election.deadline_us, state.election.timeout_us)
         self._timers[server] = timer._replace(percent=timer.percent_at(clock_us))
+
         self._observe_vote(at_us, server, state)
         self._observe_log(at_us, server, state)
 

@@ -66,6 +66,7 @@ class Traffic:
         self._journeys[id(addressed)] = journey
         if _name_of(addressed.message).endswith(_ANSWER_SUFFIX):
             self._handle_answer(journey)
+
         contents = {(addressed.sender, addressed.receiver, each) for each in _contents(addressed)}
         if not contents.isdisjoint(self._sent_before):
             journey.marks.append(Mark.AGAIN)
@@ -88,11 +89,13 @@ class Traffic:
         """Record that a message has reached its receiver at `at_us`."""
         if (journey := self._journeys.get(id(addressed))) is None:
             return
+
         if Mark.LOST in journey.marks:  # that was a copy
             journey.marks.remove(Mark.LOST)
             journey.fate = "It arrived."
             journey.ends_us = []
         journey.ends_us.append(at_us)
+
         name = _name_of(addressed.message).removesuffix("Message")
         if Mark.ANSWER not in journey.marks:
             self._unanswered[addressed.sender.name, addressed.receiver.name, name].append(journey)
@@ -111,6 +114,7 @@ class Traffic:
         sender, receiver, _, message = answer.addressed
         name = _name_of(message).removesuffix(_ANSWER_SUFFIX)
         answer.marks += (Mark.ANSWER, Mark.REFUSAL) if is_refusal(message) else (Mark.ANSWER,)
+
         waiting = self._unanswered[receiver.name, sender.name, name]
         # With a slow disk, a later request can arrive before an earlier one is answered.
         round_ = getattr(message, "round", 0)

@@ -115,7 +115,9 @@ def run_planted_bug(
             if check in planted_bug.caught_by:
                 return Caught(check, seed, seeds, message)
             otherwise[check] += 1
-    return Missed(seeds_maximum, tuple(sorted(otherwise.items())))
+
+    runs_by_check = sorted(otherwise.items())
+    return Missed(seeds_maximum, tuple(runs_by_check))
 
 
 def _run(planted_bug: PlantedBug, seed: int) -> tuple[str, str] | None:
@@ -156,7 +158,12 @@ def replaces(owner: object, name: str) -> Callable[[Callable[..., object]], Patc
     """
     kind = type(vars(owner)[name])
     is_wrapped = kind in (staticmethod, property)
-    return lambda function: (Patch(owner, name, kind(function) if is_wrapped else function),)
+
+    def to_patches(function: Callable[..., object]) -> Patches:
+        replacement = kind(function) if is_wrapped else function
+        return (Patch(owner, name, replacement),)
+
+    return to_patches
 
 
 def also(*others: Patch) -> Callable[[Patches], Patches]:

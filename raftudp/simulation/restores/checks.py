@@ -62,12 +62,13 @@ def check_commands(commands: Sequence[SimulatedCommand], models: Mapping[Cluster
 
 
 def _check_outcome(sent: SentCommand, model: Model) -> None:
-    # The first two fields identify a command. The leader may change others.
-    outcomes = [
-        outcome
-        for _, executed, outcome in model.restores.outcomes
-        if type(executed) is type(sent.operation) and executed[:2] == sent.operation[:2]
-    ]
+    outcomes = []
+    for _, executed, outcome in model.restores.outcomes:
+        is_same_kind = type(executed) is type(sent.operation)
+        # The first two fields identify a command. The leader may change others.
+        if is_same_kind and executed[:2] == sent.operation[:2]:
+            outcomes.append(outcome)
+
     if sent.outcome not in outcomes:
         raise Violation("restore outcome", f"{sent}: the log has {outcomes}")
 
@@ -112,6 +113,7 @@ def _check_options(command: RestoreCommand, switched: Switched) -> None:
             and switched.earlier.keys().isdisjoint(switched.contents.keys)
         )
         rule = if_empty if switched.was_closed or takes_leases_of_etcd else in_use
+
     has_leases = switched.living or switched.contents.leases
     keeping = switched.begin.keeping
     if keeping.prefixes != options.kept_prefixes or (has_leases and keeping.leases is not rule):

@@ -119,9 +119,8 @@ class Restores:
         if source is Source.ETCD:
             return files.etcd_snapshot(self._random)
         if source is Source.OTHER_CLUSTER:  # its clock was ahead
-            return files.other_backup(
-                self._random, TIME_OF_DAY_US + 10**9 * (1 + len(self.commands))
-            )
+            latest_token = TIME_OF_DAY_US + 10**9 * (1 + len(self.commands))
+            return files.other_backup(self._random, latest_token)
         return self._random.choice([file for one in self.commands for file in one.fetched])
 
     @property
@@ -140,7 +139,8 @@ class Restores:
         """In some runs, let a restore begin before any client writes."""
         if self._has_room and self._random.random() < 0.5:
             source = self._random.choice((Source.OTHER_CLUSTER, Source.ETCD))
-            self._disturb(self.restore(self.file_from(source), is_new=True))
+            command = self.restore(self.file_from(source), is_new=True)
+            self._disturb(command)
             while self.is_running and not self.is_pending:
                 self._schedule.run_until(self._schedule.now_us + 1_000)
 
@@ -156,9 +156,11 @@ class Restores:
         if not self._is_active:
             return
         self._schedule.after(self._random.randrange(INTERVAL_US), self._decide)
+
         draw = self._random.random()
         if self.is_running and self._random.random() < 0.6:
             return
+
         if self.is_pending and draw < 0.7:
             self._end_pending()
         elif draw > 0.85 or not any(one.fetched for one in self.commands):
@@ -180,16 +182,24 @@ class Restores:
         # Backups of other clusters are restored with `keys_only`. Such a restore depends on whether
         # the user's state machine is still unused, which the model can't tell.
         is_own = newest is not None and newest.cluster_id == file.facts.cluster.cluster_id
+        is_new = not is_own and random.random() < 0.2  # clients may have been faster
+        keys_only = not is_own or random.random() < 0.2
+
+        leases = random.choice((None, None, *LeaseRule))
+        kept_count = random.choice((0, 0, 1, 3))
+        kept_prefixes = random.sample(KEPT_PREFIXES, kept_count)
+        window = random.choice((1, 1, 4))
+        omits_block = self._is_active and random.random() < 0.08
+
         command = self.restore(
             file,
-            is_new=not is_own and random.random() < 0.2,  # clients may have been faster
-            keys_only=not is_own or random.random() < 0.2,
-            leases=random.choice((None, None, *LeaseRule)),
-            kept_prefixes=tuple(random.sample(KEPT_PREFIXES, random.choice((0, 0, 1, 3)))),
-            window=random.choice((1, 1, 4)),
-            omits_block=self._is_active and random.random() < 0.08,
+            is_new=is_new,
+            keys_only=keys_only,
+            leases=leases,
+            kept_prefixes=tuple(kept_prefixes),
+            window=window,
+            omits_block=omits_block,
         )
-
         if self._is_active:
             self._disturb(command)
 
@@ -223,7 +233,9 @@ class Restores:
         stores = [one.state_machine for one in self._pods.running()]
         if any(one.get(key) for one in stores for key in (files.LEASED_KEY, files.TIMED_KEY)):
             return "a restored key has not expired"
-        return "replaced data was not freed" if any(one.dropped.parts for one in stores) else None
+        if any(one.dropped.parts for one in stores):
+            return "replaced data was not freed"
+        return None
 
     def end_all(self) -> None:
         """End all clients and commands that this object has started. Called at the end of
@@ -253,8 +265,9 @@ class Restores:
                 self.counts["restores_into_empty"] += 1
             if begin.restore_id in resumed:
                 self.counts["restores_resumed"] += 1
+
+        all_sent = [sent for command in self.commands for sent in command.sent]
+        cancellations = [sent for sent in all_sent if isinstance(sent.operation, CancelRestore)]
         self.counts["restores_cancelled"] = sum(
-            isinstance(sent.operation, CancelRestore) and sent.outcome is Outcome.DONE
-            for command in self.commands
-            for sent in command.sent
+            sent.outcome is Outcome.DONE for sent in cancellations
         )

@@ -142,7 +142,8 @@ def _invented(
     records = []
     for key in keys:
         # Low revisions are also those of other changes in this cluster.
-        modified = random.randint(2, random.choice((200, facts.revision)))
+        highest = random.choice((200, facts.revision))
+        modified = random.randint(2, highest)
         created, version = random.choice(((modified, 1), (modified - 1, 2)))
         lease = LEASE if key == LEASED_KEY else 0
         item = KeyValue(
@@ -153,14 +154,15 @@ def _invented(
             version=version,
             lease=lease,
         )
-        records.append(record_of(1 if facts.etcd else modified, item))
+        index = 1 if facts.etcd else modified
+        records.append(record_of(index, item))
 
     slices: list[Slice] = [RecordsSlice(keys, records)]
     if facts.leased_keys:
         slices.append(TtlsSlice(facts.latest_token, [LOCK, TIMED_KEY], [_TIME_TO_LIVE] * 2))
     slices.append(LeasesSlice([lease_name(LEASE)], [_TIME_TO_LIVE]))
 
-    size_bytes = sum(map(len, (*keys, *values.values()))) + KEY_MEMORY_BYTES * (len(keys) + 1)
-    return SimulatedBackup(
-        name, facts._replace(keys=len(keys), leases=1, memory_bytes=size_bytes), slices
-    )
+    data_bytes = sum(len(key) + len(value) for key, value in values.items())
+    overhead_bytes = KEY_MEMORY_BYTES * (len(keys) + 1)
+    facts = facts._replace(keys=len(keys), leases=1, memory_bytes=data_bytes + overhead_bytes)
+    return SimulatedBackup(name, facts, slices)

@@ -110,7 +110,9 @@ class EtcdHolder(RenewingUser):
             ends = (*replaced, *model.expiries.get(lease, ()))
             if any(began.committed < index <= now.committed for index in ends):
                 return  # `_expect_life` checks that no lease expires early
-            items = select(model.between(now.committed, now.committed)[0].keys, *waiting[:2])
+
+            moment = model.between(now.committed, now.committed)[0]
+            items = select(moment.keys, *waiting[:2])
             if not items or min(items, key=lambda item: item.create_revision).key != key:
                 raise Violation("lock", f"{self.name} holds {key!r}, but the queue is {items}")
 
@@ -165,13 +167,14 @@ class LockHolder(RenewingUser):
             return result
 
         cluster = record.cluster
-        indexes = began.committed if began.cluster == cluster else 0, len(record.committed)
+        before = began.committed if began.cluster == cluster else 0
+        after = len(record.committed)
         if isinstance(result, Found):
             revision = result.applied_index
-            check = partial(_check_get, self.key, result, *indexes)
+            check = partial(_check_get, self.key, result, before, after)
         else:
             revision = result.revision
-            check = partial(_check_write, result, *indexes)
+            check = partial(_check_write, result, before, after)
 
         seen.log_checks.append((cluster, check))
         seen.told.append(Told(revision, False, invoked_us, self._schedule.now_us, result))
@@ -211,7 +214,8 @@ def _check_get(key: bytes, found: Found, before: int, after: int, model: Model) 
         return (item.value, item.mod_revision) == (told.value, told.revision)
 
     named = model.keyspace.at_revision(found.applied_index)
-    if not (has_item(named) and any(map(has_item, model.keyspace.between(before, after)))):
+    during_call = model.keyspace.between(before, after)
+    if not has_item(named) or not any(map(has_item, during_call)):
         raise Violation("renewal", f"{found} is not the lock between {before} and {after}")
 
 
@@ -219,8 +223,11 @@ def _check_write(result: Renewed | Transacted, before: int, after: int, model: M
     index = model.indexes.get(result.request_id, 0)
     if not before < index <= after:
         raise Violation("renewal", f"{result} was not executed between {before} and {after}")
-    if result.done != (model.applied[index][1] is Outcome.DONE):
+
+    _, outcome = model.applied[index]
+    if result.done != (outcome is Outcome.DONE):
         raise Violation("renewal", f"{result}: the log has {model.applied[index]}")
+
     revision = model.revision_of(index)
     is_change = result.done and isinstance(result, Transacted)
     if result.revision > revision or (is_change and result.revision != revision):

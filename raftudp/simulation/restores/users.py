@@ -97,9 +97,11 @@ def _check_read(
     moment = model.keyspace.at_revision(revision)
     model.restores.check_open(moment.since, committed, read)
 
-    selected = select(moment.keys, *((read.key, b"") if isinstance(read, Get) else _ALL))
+    key_range = (read.key, b"") if isinstance(read, Get) else _ALL
+    selected = select(moment.keys, *key_range)
     wanted = [(one.key, one.value, one.mod_revision) for one in selected]
-    if [one for one in found if not one[0].startswith(b"raftudp/")] != wanted:
+    visible = [one for one in found if not one[0].startswith(b"raftudp/")]
+    if visible != wanted:
         raise Violation("one moment", f"{read} gave {found} at {revision}, and not {wanted}")
 
 
@@ -122,5 +124,6 @@ class AccessGateway(RestoreUser):
             PutWithTtl(ETCD_GATEWAY_PREFIX + b"server", value, TTL_MS_MINIMUM, None, None),
         )
         write = self._random.choice(writes)
-        if isinstance(await self._result_of(write), RestoreInProgress) and write is not new_token:
+        result = await self._result_of(write)
+        if isinstance(result, RestoreInProgress) and write is not new_token:
             raise Violation("restore refusal", f"{write} must work during a restore")

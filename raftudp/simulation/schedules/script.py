@@ -156,7 +156,10 @@ class Script:
         for block in text.strip().split("\n\n"):
             source = block.partition(SEPARATOR)[0]
             output = self._run_block(source.splitlines())
-            blocks.append(source + SEPARATOR + "\n".join(output) if output else source)
+            if output:
+                blocks.append(source + SEPARATOR + "\n".join(output))
+            else:
+                blocks.append(source)
         return "\n\n".join(blocks) + "\n"
 
     def explain(self, text: str) -> None:
@@ -185,7 +188,10 @@ class Script:
 
         for seen, repeated in groupby(self.command(verb, *words)):
             times = len(list(repeated))
-            yield seen if times == 1 else f"{seen} ({times} times)"
+            if times == 1:
+                yield seen
+            else:
+                yield f"{seen} ({times} times)"
 
     def _run_loop(self, head: str, body: str) -> Iterator[str]:
         verb, *words = head.split()
@@ -205,7 +211,8 @@ class Script:
         if verb in _CLUSTER_COMMANDS:
             result = _CLUSTER_COMMANDS[verb](self.cluster, *words)
         else:
-            result = getattr(self, f"_do_{verb.replace('-', '_')}")(*words)
+            method = getattr(self, f"_do_{verb.replace('-', '_')}")
+            result = method(*words)
 
         lines = list(result) if isinstance(result, Iterator) else []
         for name, outputs in history[before:]:
@@ -228,14 +235,20 @@ class Script:
                     value = "yes" if value else "no"
                 elif isinstance(value, list):
                     value = ",".join(map(str, value)) or "none"
+
                 if str(value) != expected:
                     return f"{name} has {fact}={value}, but must have {fact}={expected}"
         return None
 
     def _do_expect(self, *words: str) -> None:
         condition, _, check = " ".join(words).partition(" else ")
-        if problem := self._difference(*condition.split()):
-            raise Stuck(problem) if check == "stuck" else Violation(check or "script", problem)
+        problem = self._difference(*condition.split())
+        if not problem:
+            return
+
+        if check == "stuck":
+            raise Stuck(problem)
+        raise Violation(check or "script", problem)
 
     # ---- servers
 
@@ -293,13 +306,16 @@ class Script:
         self.cluster.deliver(receiver, sender, kind)
 
     def _do_deliver_first(self, *which: str) -> None:
-        self.cluster.deliver_messages([self.cluster.take_first(*selection(*which))])
+        first = self.cluster.take_first(*selection(*which))
+        self.cluster.deliver_messages([first])
 
     def _do_duplicate_first(self, *which: str) -> None:
-        self.cluster.deliver_messages(self.cluster.find_messages(*selection(*which))[:1])
+        selected = self.cluster.find_messages(*selection(*which))
+        self.cluster.deliver_messages(selected[:1])
 
     def _do_drop_first(self, *which: str) -> Iterator[str]:
-        yield f"lost: {transcript.render_addressed(self.cluster.take_first(*selection(*which)))}"
+        first = self.cluster.take_first(*selection(*which))
+        yield f"lost: {transcript.render_addressed(first)}"
 
     def _do_drop(self, *which: str) -> Iterator[str]:
         for sent in self.cluster.take(*selection(*which)):
@@ -321,7 +337,8 @@ class Script:
 
     def _do_propose(self, name: str, *texts: str) -> None:
         pairs = [text.partition("*") for text in texts]
-        self.cluster.propose(name, *(text * int(times or 1) for text, _, times in pairs))
+        commands = [text * int(times or 1) for text, _, times in pairs]
+        self.cluster.propose(name, *commands)
 
     def _do_propose_large(self, name: str, text: str, size_bytes: str | None = None) -> None:
         if size_bytes is not None:

@@ -229,14 +229,15 @@ class SceneStage(Script):
     def command(self, verb: str, *words: str) -> list[str]:
         """Run one command, and record what it did to the network."""
         lines = super().command(verb, *words)
+
         recording = self._recording
         cuts = self.cluster.cut_links
         at_us = recording.now_us + ARRIVAL_US
-        if changes := list(
-            self._links.changes(at_us, self.cluster.names, lambda *way: way in cuts)
-        ):
+        changes = list(self._links.changes(at_us, self.cluster.names, lambda *way: way in cuts))
+        if changes:
             recording.events += changes
             recording.now_us = at_us
+
         self._record_losses()
         return lines
 

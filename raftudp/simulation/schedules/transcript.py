@@ -30,7 +30,9 @@ def render_identity(identity: ServerId) -> str:
     number.
     """
     life = identity.instance_id.rstrip(b".").decode().removeprefix(identity.name)
-    return identity.name + (f"'{life}" if life not in ("1", "\0" * 16) else "")
+    if life in ("1", "\0" * 16):
+        return identity.name
+    return f"{identity.name}'{life}"
 
 
 def render_entry(entry: Entry) -> str:
@@ -40,20 +42,25 @@ def render_entry(entry: Entry) -> str:
     match entry.kind:
         case EntryKind.COMMAND | EntryKind.COMMAND_PART if isinstance(entry.data, bytes):
             text = entry.data.decode(errors="replace")
-            return f"{entry.term}:{text if len(text) < 20 else f'{text[0]}*{len(text)}'}"
+            if len(text) >= 20:
+                text = f"{text[0]}*{len(text)}"
+            return f"{entry.term}:{text}"
         case _:
             return f"{entry.term}:{entry.kind.name}"
 
 
 def render_membership(membership: Membership) -> str:
     """A membership as text: the members, then the removed names."""
-    members = (
-        f"-{member.name}"
-        if member.instance_id is None
-        else render_identity(ServerId(member.name, member.instance_id))
-        for member in membership.members
-    )
-    return " ".join([*members, *(f"!{name}" for name in membership.dismissed)])
+    words = []
+    for member in membership.members:
+        if member.instance_id is None:
+            words.append(f"-{member.name}")
+        else:
+            identity = ServerId(member.name, member.instance_id)
+            words.append(render_identity(identity))
+
+    words += [f"!{name}" for name in membership.dismissed]
+    return " ".join(words)
 
 
 def render_message(message: Message) -> str:
@@ -63,9 +70,11 @@ def render_message(message: Message) -> str:
             log = f"log {asked.last_log_index}/{asked.last_log_term}"
             return f"{type(asked).__name__} term {asked.term} {log}"
         case messages.RequestVoteResponse(term=term, vote_granted=granted):
-            return f"{'votes' if granted else 'does not vote'} (term {term})"
+            answer = "votes" if granted else "does not vote"
+            return f"{answer} (term {term})"
         case messages.RequestPreVoteResponse(term=term, vote_granted=granted):
-            return f"{'would vote' if granted else 'would not vote'} (term {term})"
+            answer = "would vote" if granted else "would not vote"
+            return f"{answer} (term {term})"
         case AppendEntries():
             entries = " ".join(render_entry(entry) for entry in message.entries)
             return (
@@ -98,7 +107,8 @@ def render_other(message: Message) -> str:
         case messages.DiscoveryMessage(membership_position=MembershipPosition(True, term, index)):
             return f"DiscoveryMessage, a member by {index}/{term}"
         case messages.ChallengeResponse(wants_to_join=wants):
-            return f"ChallengeResponse{'' if wants else ', does not want to join'}"
+            refusal = "" if wants else ", does not want to join"
+            return f"ChallengeResponse{refusal}"
         case messages.Removed():
             return f"Removed by {message.index}/{message.term}"
         case InstallSnapshot():
@@ -145,7 +155,8 @@ def render_logs(cluster: ScriptedCluster) -> Iterator[str]:
     for name, machine in sorted(cluster.machines.items()):
         committed = len(machine.committed)
         entries = [render_entry(entry) for entry in machine.log]
-        yield f"{name}: {' '.join([*entries[:committed], '|', *entries[committed:]])}"
+        entries.insert(committed, "|")
+        yield f"{name}: {' '.join(entries)}"
 
 
 def render_roles(cluster: ScriptedCluster) -> Iterator[str]:

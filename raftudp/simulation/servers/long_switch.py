@@ -48,6 +48,7 @@ class LongSwitchState(ReplicatedState):
 
         # Check here that the counter of fencing tokens did not go back. Clients would rarely notice
         # that, because tokens also rise with the time of day.
-        if outcome is Outcome.DONE and (token := self.ttls.latest_token) < least:
+        token = self.ttls.latest_token
+        if outcome is Outcome.DONE and token < least:
             raise Violation("token", f"the switch at {index} has a counter of {token}, not {least}")
         return outcome

@@ -187,9 +187,11 @@ class Pods:
 
     def is_lost(self, cluster: Cluster) -> bool:
         """Whether some active membership has no running quorum with data."""
-        alive = self.stopped_with_data() | {
-            one.identity for one in self.all_running() if one.disk is not None or not one.is_ending
-        }
+        alive = self.stopped_with_data()
+        for process in self.all_running():
+            if process.disk is not None or not process.is_ending:
+                alive.add(process.identity)
+
         return not all(_has_quorum(membership, alive) for membership in self._in_force(cluster))
 
     def _instances_with_data(self) -> set[ServerId]:
@@ -206,6 +208,7 @@ class Pods:
             may_stop = process.state.shutdown.may_stop and not process.was_stop_cancelled
             if may_stop or process.is_ending:
                 released.add(process.identity)
+
             if process.state.role is Role.LEADER:
                 released.update(filter(process.state.is_released, process.state.as_leader.released))
         return alive - released
@@ -245,8 +248,9 @@ class Pods:
         epoch_record = self._checks.epoch_record(cluster)
         committed_index = 0
         if epoch_record is not None and epoch_record.memberships:
-            committed_index = epoch_record.memberships[-1][0]
+            committed_index, _, _ = epoch_record.memberships[-1]
             found.append(epoch_record.membership)
+
         for process in self.all_running():
             state = process.state
             if state.cluster == cluster and state.log.membership_index > committed_index:

@@ -172,9 +172,8 @@ class SimulatedWriter:
 
     def _wait(self) -> None:
         environment = self._process.environment
-        takes_us = environment.random.randrange(
-            SLOW_US_MAXIMUM if environment.is_storage_slow else QUICK_US_MAXIMUM
-        )
+        longest_us = SLOW_US_MAXIMUM if environment.is_storage_slow else QUICK_US_MAXIMUM
+        takes_us = environment.random.randrange(longest_us)
         extra_us = environment.extra_sync_us.get(self._process.name, 0)
         # A long sync has all writes that waited when it began, and no later ones.
         self._batch_maximum = len(self._jobs) if extra_us else BATCH_MAXIMUM
@@ -230,10 +229,12 @@ class SimulatedWriter:
         disk = self._disk
         random = self._process.environment.random
         disk.pending = tuple(job[1:] for job in self._jobs if isinstance(job, tuple))
+
         if self._is_busy and self._jobs:
             disk.files.stop_after(random.randrange(OPERATIONS_MAXIMUM))
             with suppress(OSError, PowerLost):
                 self._begin_next()
+
         disk.files.mend()
         if with_power:
             disk.files.lose_power(random)

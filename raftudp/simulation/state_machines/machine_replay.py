@@ -48,13 +48,16 @@ class MachineReplay:
         for index, command in sorted(calls.items()):
             while asked and asked[0][0] < index:
                 self._check_query(*asked.pop(0))
+
             if isinstance(command, Switched):
                 self._runner.load([command.contents.machine or b""])
                 self._state = self._save()
             else:
                 self._execute(index, command)
+
         for query in asked:
             self._check_query(*query)
+
         self._check_calls(done)
         self._check_copy()
 
@@ -96,6 +99,7 @@ class MachineReplay:
         for one in done:
             if not isinstance(one.operation, Call) or not isinstance(one.value, Replied):
                 continue
+
             data, status, revision = one.value
             if self._answers.get(revision) != (status, data):
                 raise Violation(
@@ -103,6 +107,7 @@ class MachineReplay:
                     f"{self._name}.apply({one.operation.command!r}) was answered with {one.value},"
                     f" and not with {self._answers.get(revision)}, after the same commands",
                 )
+
             if not one.committed_before < revision <= one.committed_after:
                 raise Violation("real time", f"{one} was not committed while it ran")
             if claimed.setdefault(revision, one) is not one:

@@ -75,6 +75,7 @@ def _compare(
         if answer != other_answer:
             difference = first_difference(answer.data, other_answer.data)
             raise Violation(check, f"{call} had another result in {who}: {difference}")
+
         state = b"".join(one.save())
         other_state = b"".join(other.save())
         if state != other_state:

@@ -194,12 +194,16 @@ class Administrators:
         for process in self._pods.running():
             if self._is_of_abandoned_creation(process, content):
                 process.wipe()
+
         identities = content.membership.identities()
         running = {process.identity for process in self._pods.running()}
         count = sum(identity in running for identity in identities)
         bound = self._bound(content.cluster.cluster_id)
-        if count * 2 > len(identities) if bound else count == len(identities):
+        majority = len(identities) // 2 + 1
+        needed = majority if bound else len(identities)
+        if count >= needed:
             return creation(tuple(member.name for member in content.membership.members))
+
         for process in bound:
             process.wipe()
         return init_after_total_loss(tuple(self._pods.wanted), content.cluster.cluster_id)
@@ -231,10 +235,10 @@ class Administrators:
 
         best = max(holding, key=_log_of, default=None)
         if best is None or (is_bad and self._random.random() < 0.2):
-            return recovery(
-                self._names(), self._random.choice(self._pods.running()).name, self._gone()
-            )
-        return recovery(self._names(), best.name, self._gone())
+            survivor = self._random.choice(self._pods.running())
+        else:
+            survivor = best
+        return recovery(self._names(), survivor.name, self._gone())
 
     def _names(self) -> tuple[str, ...]:
         """All running replicas, and all members that they or the marker file know."""
@@ -318,11 +322,9 @@ class Administrators:
             state = process.state
             known = {name for name, _ in state.configuration.peers}
             known |= {member.name for member in state.membership.members}
-            if (
-                state.cluster != newest.cluster
-                and members
-                and not (known - {process.name}) & members
-            ):
+            known.discard(process.name)
+
+            if state.cluster != newest.cluster and members and known.isdisjoint(members):
                 process.wipe()
 
     # ---- checks of the marker file
@@ -331,12 +333,14 @@ class Administrators:
         tells = content.state is not MarkerState.CREATING
         for process in self._pods.all_running():
             process.replica.note_marker(tells_of_cluster=tells)
+
         if content.state is MarkerState.CREATING:
             if before is not None:
                 bound = self._bound(before.cluster.cluster_id)
                 if bound:
                     raise Violation("founding", f"{bound[0].identity} still holds {before.cluster}")
             self._checks.allow_creation(content.cluster.cluster_id)
+
         if content.state is MarkerState.RECOVERING and before is not None:
             if not self._is_lost(before.cluster):
                 raise Violation("recovery", f"{before.cluster} has not lost its quorum")

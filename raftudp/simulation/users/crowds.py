@@ -63,7 +63,7 @@ REQUESTS: Final = 32
 many long reads or lease renewals.
 """
 LONG_COMMANDS: Final = 10
-FIRST_KEYS: Final = GetRange(b"c", b"d", 2, True)
+FIRST_KEYS: Final = GetRange(b"c", b"d", limit=2, keys_only=True)
 LONG_READ: Final = Txn((), (FIRST_KEYS,) * 8, ())
 VERY_LONG_READ: Final = Txn((), (FIRST_KEYS,) * 64, ())
 PAUSE_US: Final = 50_000
@@ -107,13 +107,15 @@ class Crowd(SimulatedCaller):
 
     def read_very_long(self, server: str) -> None:
         """Keep a server busy with one read for many iterations."""
-        self.submit(Question(TxnRequest(0, True, encode_operation(VERY_LONG_READ)), server))
+        request = TxnRequest(0, stale=True, transaction=encode_operation(VERY_LONG_READ))
+        self.submit(Question(request, server))
 
     def submit(self, *operations: ClientOperation) -> None:
         """Send these requests at once."""
         now_us = self._schedule.now_us
         for operation in operations:
-            self._open[self._session.submit(operation, now_us, now_us + TIMEOUT_US)] = operation
+            handle = self._session.submit(operation, now_us, now_us + TIMEOUT_US)
+            self._open[handle] = operation
         self._settle()
 
     def rush(self, kind: Rush, server: str | None = None) -> None:
@@ -132,8 +134,13 @@ class Crowd(SimulatedCaller):
         # Replicas must not rely on a client to hold its long commands back.
         self._session._writes.long = self._session._writes.others
 
-        server = server or self._random.choice((None, self._random.choice(self._servers)))
-        long_read = Question(TxnRequest(0, server is not None, encode_operation(LONG_READ)), server)
+        if not server:
+            any_server = self._random.choice(self._servers)
+            server = self._random.choice((None, any_server))
+
+        is_stale = server is not None
+        long_request = TxnRequest(0, is_stale, encode_operation(LONG_READ))
+        long_read = Question(long_request, server)
         requests: dict[Rush, Iterable[ClientOperation]] = {
             Rush.WATCHES: self._watches(cluster, committed),
             Rush.READS: self._reads(committed, server),
@@ -152,8 +159,10 @@ class Crowd(SimulatedCaller):
         if cluster.epoch == FIRST_EPOCH:
             latest = max(latest, committed)
         for _ in range(REQUESTS):
-            after = max(0, latest - random.randrange(random.choice((20, 100, 200))))
+            lag_limit = random.choice((20, 100, 200))
+            after = max(0, latest - random.randrange(lag_limit))
             yield ReadChanges(random.choice(PREFIXES), cluster, after, 0)
+
         after = random.randint(0, committed)
         watched = WatchedRange(QUIET_KEY, b"", is_new=False)
         yield ReadChanges(QUIET_KEY, cluster, after, 0, range=watched)
@@ -175,8 +184,13 @@ class Crowd(SimulatedCaller):
                     is_one_page=is_one_page,
                 )
                 continue
-            fetch = GetRange(*random.choice(RANGES), random.choice((None, 2)), True)
-            revision = random.choice((0, max(0, latest - random.randrange(40))))
+
+            key_range = random.choice(RANGES)
+            limit = random.choice((None, 2))
+            fetch = GetRange(*key_range, limit=limit, keys_only=True)
+
+            recent_revision = max(0, latest - random.randrange(40))
+            revision = random.choice((0, recent_revision))
             yield ReadRange(fetch, revision, None, server is not None, server)
 
     def _commands(self, count: int) -> Iterator[ClientOperation]:
@@ -184,17 +198,22 @@ class Crowd(SimulatedCaller):
         and then two small writes that share a datagram.
         """
         random = self._random
-        lease = random.choice((0, FIRST_LEASE + random.randrange(LEASES)))
+        any_lease = FIRST_LEASE + random.randrange(LEASES)
+        lease = random.choice((0, any_lease))
         if lease:
             yield GrantLease(lease, LEASE_MS)
+
         for _ in range(count):
             keys = random.sample(KEYS, 4)
-            puts = [PutKey(key, self._new_value(), lease, False, False) for key in keys]
+            puts = [PutKey(key, self._new_value(), lease) for key in keys]
             erases = [DeleteRange(key, key + b"~") for key in random.sample(KEYS, 4)]
             compare = Compare(b"c", b"d", Target.VERSION, Relation.LESS, 2**30)
-            yield Txn((compare,), (*puts[:2], *erases, *puts[2:]), ())
+            steps = (*puts[:2], *erases, *puts[2:])
+            yield Txn((compare,), steps, ())
+
         deleted, alone, *keys = random.sample(KEYS, 6)
-        yield Transaction((), tuple((key, self._new_value()) for key in keys), (deleted,))
+        writes = tuple((key, self._new_value()) for key in keys)
+        yield Transaction((), writes, (deleted,))
         yield Put(alone, self._new_value())
 
     def _new_value(self) -> bytes:
@@ -262,10 +281,13 @@ def _check_list(wanted: ListKeys, listing: Listing, model: Model) -> None:
     assert wanted.after is not None
     index = model.index_at(listing.revision)
     keys = model.keyspace.between(index, index)[0].keys
-    selected = select(keys, max(wanted.prefix, wanted.after + b"\0"), b"d")[: wanted.limit]
+    first_key = max(wanted.prefix, wanted.after + b"\0")
+    selected = select(keys, first_key, b"d")[: wanted.limit]
+
     items = [(item.key, item.value, item.version, item.lease) for item in selected]
     listed = [(item.key, item.value, item.version, item.lease) for item in listing.items]
-    if listed != (items[: len(listed)] if listing.more else items):
+    expected = items[: len(listed)] if listing.more else items
+    if listed != expected:
         raise Violation("list", f"{wanted} gave {listed} at {listing.revision}, and not {items}")
 
 
@@ -278,7 +300,11 @@ def _check_loss(after: int, model: Model) -> None:
     since = model.keyspace.at_revision(after).since
     if any(switched.index > since for switched in model.restores.switches):
         return
-    if changes and changes[-1][1] is not None and since >= changes[-1][0]:
+    if not changes:
+        return
+
+    last_index, last_value = changes[-1]
+    if last_value is not None and since >= last_index:
         raise Violation(
             "quiet watch", f"a watch after {after} is lost, although its key has only {changes}"
         )

@@ -150,6 +150,7 @@ class KeyspaceUser(CoroutineCaller):
         if self._seen.may_advance and self._random.random() < 0.02:
             self._seen.may_advance = False
             await self._result_of(AdvanceRevision(2**30), self._timeout_s)
+
         weights = {
             self._put: 6,
             self._transact: 8,
@@ -159,7 +160,8 @@ class KeyspaceUser(CoroutineCaller):
             self._delete_prefix: 1,
             self._increment: 3,
         }
-        await self._random.choices(list(weights), list(weights.values()))[0]()
+        [call] = self._random.choices(list(weights), list(weights.values()))
+        await call()
 
     async def _observe[T](
         self, call: Awaitable[T], check: Callable[[KeyspaceModel, T, int, int], None]
@@ -227,7 +229,9 @@ class KeyspaceUser(CoroutineCaller):
 
         by = random.choice((1, 1, -7, 9 * 10**17))
         lease = random.choice((0, random.getrandbits(32) + 1))
-        command = Increment(key, by, lease, 1_000 * LEASE_S if lease else 0)
+        ttl_ms = 1_000 * LEASE_S if lease else 0
+        command = Increment(key, by, lease, ttl_ms)
+
         result = await self._result_of(command, self._timeout_s)
         cluster = self._answered_by[-1]
         if cluster is None or not isinstance(result, Executed):
@@ -245,18 +249,23 @@ class KeyspaceUser(CoroutineCaller):
 
     async def _read_key(self) -> None:
         # The client sends a get for a range of one key.
-        await self._read(Range(self._random.choice((*KEYS, b"g%d" % self._lease, b"k0"))))
+        key = self._random.choice((*KEYS, b"g%d" % self._lease, b"k0"))
+        await self._read(Range(key))
 
     async def _read_range(self) -> None:
         latest = self._seen.highest.get(self._session.cluster_id or b"", 0)
-        revision = self._random.choice((0, max(0, latest - self._random.randrange(30))))
-        await self._read(Range(*self._random.choice(RANGES), revision=revision))
+        recent_revision = max(0, latest - self._random.randrange(30))
+        revision = self._random.choice((0, recent_revision))
+        key_range = self._random.choice(RANGES)
+        await self._read(Range(*key_range, revision=revision))
 
     async def _read(self, wanted: Range) -> None:
         def check(model: KeyspaceModel, result: RangeResult, before: int, after: int) -> None:
             current = [moment.revision for moment in model.between(before, after)]
             _require(result.revision in current, wanted, "was read at", result.revision, current)
-            items = select(model.at_revision(wanted.revision or result.revision).keys, *wanted[:2])
+
+            keys = model.at_revision(wanted.revision or result.revision).keys
+            items = select(keys, *wanted[:2])
             _require((result.items, result.total) == (items, len(items)), wanted, result, items)
 
         await self._observe(self._space.range(wanted), check)
@@ -310,12 +319,17 @@ class KeyspaceUser(CoroutineCaller):
                 return GetRange(*deleted), DeleteRange(*deleted)
             if drawn < 0.65 and not is_nested:
                 return (self._draw_txn(unused_keys, is_nested=True),)
-            return (GetRange(*random.choice(RANGES), limit=random.randrange(3) or None),)
 
-        success, failure = (
-            tuple(step for _ in range(random.randrange(4)) for step in draw_steps())
-            for _ in range(2)
-        )
+            key_range = random.choice(RANGES)
+            limit = random.randrange(3) or None
+            return (GetRange(*key_range, limit=limit),)
+
+        def draw_branch() -> tuple[Step | Txn, ...]:
+            count = random.randrange(4)
+            return tuple(step for _ in range(count) for step in draw_steps())
+
+        success = draw_branch()
+        failure = draw_branch()
         return Txn((compare,), success, failure)
 
     async def _use_lease(self) -> None:
@@ -424,6 +438,7 @@ class KeyspaceWatcher(KeyspaceUser):
         after = await self._space.revision()
         began_in = self._answered_by[-1]
         watch = self._space.watch(*key_range, after=after, with_previous=True)
+
         while not self._is_finishing:
             batch = await watch.read()
             cluster = self._answered_by[-1]
@@ -436,24 +451,19 @@ class KeyspaceWatcher(KeyspaceUser):
 
 def _check_of(key_range: tuple[bytes, bytes], after: int, batch: Changes) -> _Check:
     def check(model: KeyspaceModel) -> None:
-        made = [
-            (
-                item
-                or KeyValue(
-                    key=key, value=b"", create_revision=0, mod_revision=revision, version=0, lease=0
-                ),
-                item is None,
-                revision,
-                previous,
+        changes = []
+        for revision, key, written, previous in model.events:
+            if not after < revision <= batch.revision:
+                continue
+
+            item = written or KeyValue(
+                key=key, value=b"", create_revision=0, mod_revision=revision, version=0, lease=0
             )
-            for revision, key, item, previous in model.events
-            if after < revision <= batch.revision
-        ]
-        wanted = tuple(
-            (key, None if is_deletion else value, revision, created, version, lease, previous)
-            for item, is_deletion, revision, previous in made
-            for key, value, created, _, version, lease in select({item.key: item}, *key_range)
-        )
+            if select({item.key: item}, *key_range):
+                value = None if written is None else item.value
+                numbers = (revision, item.create_revision, item.version, item.lease)
+                changes.append((item.key, value, *numbers, previous))
+        wanted = tuple(changes)
 
         switches = {one.index for one in model.switches}
         is_of_restore = any(model.at_revision(change[2]).since in switches for change in wanted)
@@ -468,8 +478,10 @@ def _reads(txn: Txn, result: TxnResult) -> Iterator[ModelItems]:
     `DeleteRange` deleted as many keys as the preceding read of the same range found.
     """
     outcomes = iter(result.outcomes)
+    steps = txn.steps(lambda _: next(outcomes))
+
     read = 0
-    for step, done in zip(txn.steps(lambda _: next(outcomes)), result.steps, strict=True):
+    for step, done in zip(steps, result.steps, strict=True):
         if isinstance(step, GetRange):
             read = len(done.items)
             yield tuple(done.items)

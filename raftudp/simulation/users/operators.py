@@ -138,8 +138,10 @@ class Operator(SimulatedCaller):
         """Run the operator's thread until it waits or ends."""
         if self.has_ended:
             return
+
         self._my_turn.release()
         self._worlds_turn.acquire()
+
         if self.has_ended:
             self._thread.join()
         if self._failure is not None:
@@ -175,6 +177,7 @@ class Operator(SimulatedCaller):
             if interruptions.steps_left == 0:
                 raise Killed
             interruptions.steps_left -= 1
+
         if interruptions.stall_at is not None:
             if interruptions.stall_at == 0:
                 interruptions.stall_at = None

@@ -38,10 +38,10 @@ class StaleReader(CoroutineCaller):
         while True:
             # A stale read goes to the server that answered last, so this makes it change servers.
             self._is_directed = True
-            await self._result_of(
-                ListKeys(_KEY, stale=True, server=random.choice(self._servers)), 0.1
-            )
+            server = random.choice(self._servers)
+            await self._result_of(ListKeys(_KEY, stale=True, server=server), 0.1)
             self._is_directed = False
+
             await self._result_of(random.choice(_STALE_READS))
             await self._sleep(random.randrange(PAUSE_US))
             await self._result_of(random.choice((Get(_KEY), *_STALE_READS)), 0.5)
@@ -50,7 +50,9 @@ class StaleReader(CoroutineCaller):
         super()._complete(handle, value, cluster)
         if self._is_directed or not isinstance(value, Found | Listing | RangeKeys):
             return
+
         revision = value.current if isinstance(value, RangeKeys) else value.applied_index
-        if revision < (seen := self._seen.get(cluster, 0)):
+        seen = self._seen.get(cluster, 0)
+        if revision < seen:
             raise Violation("monotonic reads", f"{self.name} got {value} after revision {seen}")
         self._seen[cluster] = revision

@@ -38,7 +38,8 @@ def check_diagnosis(running: Sequence[Process]) -> None:
     """
     awake = [one for one in running if not one.is_paused]
     clusters = {one.state.cluster for one in awake} - {None}
-    if len(clusters) != 1 or len({one.name for one in running}) < len(running):
+    has_duplicates = len({one.name for one in running}) < len(running)
+    if len(clusters) != 1 or has_duplicates:
         return  # there is no single truth
 
     leader = max(awake, key=lambda one: (one.state.current_term, one.state.role is Role.LEADER))
@@ -50,13 +51,12 @@ def check_diagnosis(running: Sequence[Process]) -> None:
         reports = [ServerReport(address_of(p.name), p.name, answers[p.name], None) for p in reached]
         if leader not in reached:
             reports.append(ServerReport(address_of(leader.name), leader.name, None, "no answer"))
-        diagnoses = {
-            address_of(one.name): DiagnosisAnswer(
-                0, (Heard(leader.name, _silence_us(one)),), "", ()
-            )
-            for one in reached
-            if one in followers
-        }
+
+        diagnoses = {}
+        for one in reached:
+            if one in followers:
+                heard = Heard(leader.name, _silence_us(one))
+                diagnoses[address_of(one.name)] = DiagnosisAnswer(0, (heard,), "", ())
 
         found = diagnose_cluster(Evidence(reports, diagnoses=diagnoses, has_waited=True))
         if found.cause in _WITHOUT_LEADER:
@@ -82,7 +82,9 @@ def _working_followers(leader: Process, awake: Sequence[Process]) -> list[Proces
         and membership.is_filled_by(one.identity)
         and _silence_us(one) < JUST_HEARD_US
     ]
-    return followers if 2 * (1 + len(followers)) > len(membership.members) else []
+    voters = 1 + len(followers)
+    is_majority = 2 * voters > len(membership.members)
+    return followers if is_majority else []
 
 
 def _silence_us(follower: Process) -> int:
