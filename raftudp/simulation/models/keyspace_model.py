@@ -257,9 +257,7 @@ class KeyspaceModel:
         within = operation.within
         leases = set(_leases_of(operation)) - {0}
         keys = [key for key, item in self.keys.items() if item.lease in leases]
-        if within is None:
-            return True
-        return all(key.startswith(within) for key in keys)
+        return within is None or all(key.startswith(within) for key in keys)
 
     def _increment(self, operation: commands.Increment, index: int) -> None:
         key, by, lease, ttl_ms = operation

@@ -30,6 +30,7 @@ from raftudp.core.store.keys.commands import (
     GrantLease,
     PutKey,
     Relation,
+    Step,
     Target,
     Txn,
 )
@@ -208,7 +209,7 @@ class Crowd(SimulatedCaller):
             puts = [PutKey(key, self._new_value(), lease) for key in keys]
             erases = [DeleteRange(key, key + b"~") for key in random.sample(KEYS, 4)]
             compare = Compare(b"c", b"d", Target.VERSION, Relation.LESS, 2**30)
-            steps = (*puts[:2], *erases, *puts[2:])
+            steps: tuple[Step, ...] = (*puts[:2], *erases, *puts[2:])
             yield Txn((compare,), steps, ())
 
         deleted, alone, *keys = random.sample(KEYS, 6)
