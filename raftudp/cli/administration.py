@@ -127,9 +127,12 @@ def tell(
     """Print the notices and the result of `init` or `recover`. JSON output includes `fields`."""
     for notice in done.notices:
         output.note(notice)
-    cluster_id, epoch, _ = done.cluster
-    told = {"cluster_id": cluster_id.hex(), "epoch": epoch, **fields}
-    click.echo(json.dumps(told) if as_json else done.text)
+
+    if as_json:
+        cluster_id, epoch, _ = done.cluster
+        click.echo(json.dumps({"cluster_id": cluster_id.hex(), "epoch": epoch, **fields}))
+    else:
+        click.echo(done.text)
 
 
 def is_typed_at() -> bool:

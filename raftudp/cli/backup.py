@@ -145,7 +145,8 @@ def backup_command(
         else:
             with _client(servers, key_file) as client:
                 run = recorded_run(client, settings, overdue_after, is_offsite=False)
-                with run if overdue_after else nullcontext():
+                recording = run if overdue_after else nullcontext()
+                with recording:
                     facts = _back_up_cluster(client, place, settings)
 
         text = (
@@ -154,7 +155,8 @@ def backup_command(
         )
         for warning in facts.data_warnings:
             output.note(warning)
-        click.echo(_json_line(file, facts) if as_json else text, err=is_stdout)
+        line = _json_line(file, facts) if as_json else text
+        click.echo(line, err=is_stdout)
 
 
 def _back_up_cluster(

@@ -51,7 +51,8 @@ TICK_US: Final = 250_000
 def parse_outstanding(text: str) -> tuple[int, ...]:
     """Parse the value of --outstanding, such as `1,16,64`. Raises click.BadParameter."""
     parts = [part.strip() for part in text.split(",") if part.strip()]
-    levels = [int(part) for part in parts if part.isascii() and part.isdigit() and len(part) < 10]
+    levels = [int(part) for part in parts if _is_short_number(part)]
+
     if len(levels) < len(parts) or not levels:
         raise click.BadParameter(f"{text!r} is not a list of whole numbers; write it like 1,16,64")
     if min(levels) < 1 or max(levels) > BENCHMARK_OUTSTANDING_MAXIMUM:
@@ -61,6 +62,10 @@ def parse_outstanding(text: str) -> tuple[int, ...]:
     if len(levels) > BENCHMARK_LEVELS_MAXIMUM:
         raise click.BadParameter(f"give at most {BENCHMARK_LEVELS_MAXIMUM} numbers")
     return tuple(levels)
+
+
+def _is_short_number(text: str) -> bool:
+    return text.isascii() and text.isdigit() and len(text) < 10
 
 
 @click.command(
@@ -137,9 +142,11 @@ def benchmark(
 
     Exit status: 0 measured, 1 no operation succeeded, 2 wrong usage or settings.
     """
-    workload = Workload(
-        key_bytes, value_bytes, read_share, keys or min(KEYS_DEFAULT, 10 ** min(key_bytes, 9))
-    )
+    if not keys:
+        possible_keys = 10 ** min(key_bytes, 9)
+        keys = min(KEYS_DEFAULT, possible_keys)
+    workload = Workload(key_bytes, value_bytes, read_share, keys)
+
     is_chosen = context.get_parameter_source("outstanding") is not ParameterSource.DEFAULT
     levels = _levels(parse_outstanding(outstanding), clients, is_chosen=is_chosen)
 
@@ -209,12 +216,12 @@ class _Run:
         """Open the sessions, write the keys if they are to be read, then measure all levels."""
         puts = self._workload.puts()
         clients = self._levels[0].clients
-        with self._progress("opening sessions", None, None) as tick:
+        with self._progress("opening sessions", level=None, seconds=None) as tick:
             self._error = self._load.open(cycle(puts), tick)
 
         if self._error is None and self._workload.read_share:
             filling = Level(clients, max(clients, FILLING_OUTSTANDING))
-            with self._progress("writing keys", filling, None) as tick:
+            with self._progress("writing keys", filling, seconds=None) as tick:
                 self._load.run(iter(puts), filling, None, tick)
             self._error = filling.writes.error
         if self._error is not None:
@@ -268,9 +275,11 @@ class _Run:
             if self._as_json:
                 click.echo(json.dumps({"results": [], "error": str(self._error)}))
             raise click.ClickException(str(self._error))
+
         if self._as_json:
             click.echo(report.as_json(self._begun))
         elif measured:
             report.print_table(self._begun, self._out)
+
         is_done = any(tally.latencies.count for _, _, tally in measured)
         return ExitStatus.DONE if is_done else ExitStatus.FAILED

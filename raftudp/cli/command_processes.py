@@ -106,6 +106,7 @@ class CommandProcesses:
                 return False
             if not process:
                 return True
+
             if process == self._orphan:
                 self._orphan = None
             if process == self._command:
@@ -124,6 +125,7 @@ class CommandProcesses:
         children = defaultdict(list)
         for process in _all_processes():
             children[process.parent].append(process)
+
         found = [
             child
             for child in children[os.getpid()]
@@ -148,7 +150,8 @@ def _all_processes() -> list[_Process]:
     found = []
     for file in Path("/proc").glob("[0-9]*/stat"):
         with suppress(OSError):  # the process has just ended
-            state, parent, _, session = file.read_bytes().rpartition(b")")[2].split()[:4]
+            _, _, after_name = file.read_bytes().rpartition(b")")
+            state, parent, _, session = after_name.split()[:4]
             if state not in (b"Z", b"X"):
                 found.append(_Process(int(file.parent.name), int(parent), int(session)))
     return found

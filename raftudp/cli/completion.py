@@ -116,7 +116,10 @@ def completion(*, shell: str | None, line: str | None, word: str) -> None:
 
     candidates = candidates_of(main, words[start + 1 :], typed, is_shell=is_shell)
     for text in filter(str.isprintable, candidates):
-        click.echo(_for_bash(text[kept:], quote, word) if chosen is _Shell.BASH else text)
+        if chosen is _Shell.BASH:
+            click.echo(_for_bash(text[kept:], quote, word))
+        else:
+            click.echo(text)
 
 
 def _split(line: str) -> tuple[list[str], str | None]:

@@ -23,7 +23,10 @@ def disruption_budget(stateful_set: str) -> None:
         is_new = create_disruption_budget(stateful_set)
     except (ConfigurationError, KubernetesError) as error:
         click.echo(f"raftudp disruption-budget: {error}", err=True)
-        sys.exit(WRONG_SETTINGS if isinstance(error, ConfigurationError) else 1)
-    click.echo(
-        "created the disruption budget" if is_new else "the disruption budget exists already"
-    )
+        status = WRONG_SETTINGS if isinstance(error, ConfigurationError) else 1
+        sys.exit(status)
+
+    if is_new:
+        click.echo("created the disruption budget")
+    else:
+        click.echo("the disruption budget exists already")

@@ -119,9 +119,11 @@ def etcd(
             operations_maximum=max_txn_ops,
         )
         own.require_rights_of_certificates(has_users_file=options["users_file"] is not None)
+
         settings = gateway_settings(options)
         with loading():
             api = etcd_api(own)
+
         settings = replace(
             settings,
             tls_client_ca_file=tls_client_ca_file,

@@ -29,6 +29,7 @@ def expect_backups(
     """
     if overdue_after is None:
         raise WrongSettings("add --overdue-after, such as --overdue-after 26h for a nightly job")
+
     addresses = list(client_addresses(servers))
     marker = os.environ.get("RAFTUDP_MARKER")
     with (
@@ -36,4 +37,6 @@ def expect_backups(
         Client(addresses, key_file=key_file, marker=marker) as client,
     ):
         update_report(client, overdue_after, is_offsite=offsite)
-    click.echo(f"The cluster expects regular {'off-site ' if offsite else ''}backups.")
+
+    backups = "off-site backups" if offsite else "backups"
+    click.echo(f"The cluster expects regular {backups}.")

@@ -64,9 +64,8 @@ def inspect_backup(path: Path, *, with_keys: bool, as_json: bool) -> None:
             backup = stack.enter_context(open_backup(source, notes.see))
         except BackupError as error:
             if as_json:
-                click.echo(
-                    json.dumps({"kind": "backup", **dict.fromkeys(_FACTS), "error": str(error)})
-                )
+                fields = {"kind": "backup", **dict.fromkeys(_FACTS), "error": str(error)}
+                click.echo(json.dumps(fields))
             refuse(str(error), FAILED)
 
         if (etcd := backup.facts.etcd) is None:
@@ -148,7 +147,9 @@ def _lease_lines(backup: CheckedBackup) -> list[str]:
     leased = ChangeCount("")
     for taken in backup.slices():
         if isinstance(taken, RecordsSlice):
-            leased.add_all([key for key, _ in leased_keys(*taken)])
+            keys = [key for key, _ in leased_keys(*taken)]
+            leased.add_all(keys)
+
     text = f"{backup.facts.leases:,}"
     if leased.keys:
         text += (
@@ -170,6 +171,7 @@ def _show_facts(backup: CheckedBackup, *, as_json: bool) -> None:
     left_out = changes.left_out if changes else []
     cluster_id = facts.cluster.cluster_id.hex()
     dropped = facts.dropped_keys
+    left_out_fields = [one.fields() for one in left_out] if changes else None
     values = (
         cluster_id,
         facts.cluster.epoch,
@@ -185,11 +187,12 @@ def _show_facts(backup: CheckedBackup, *, as_json: bool) -> None:
         facts.leases,
         dropped,
         facts.from_member,
-        [one.fields() for one in left_out] if changes else None,
+        left_out_fields,
     )
 
     if as_json:
-        click.echo(json.dumps({"kind": "backup", **dict(zip(_FACTS, values, strict=True))}))
+        fields = dict(zip(_FACTS, values, strict=True))
+        click.echo(json.dumps({"kind": "backup", **fields}))
         return
 
     click.echo(f"backup       complete; {facts.size_text}")
@@ -197,6 +200,7 @@ def _show_facts(backup: CheckedBackup, *, as_json: bool) -> None:
     click.echo(f"cluster      {cluster_id}, recovery epoch {facts.cluster.epoch}")
     click.echo(f"data         up to index {facts.index}, term {facts.term}")
     click.echo(f"revision     {facts.revision}")
+
     if facts.leases:
         click.echo("\n".join(_lease_lines(backup)))
     if expiring := facts.leased_keys - dropped:

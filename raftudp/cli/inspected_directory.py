@@ -50,7 +50,8 @@ def inspect_directory(directory: Path, *, with_keys: bool, as_json: bool) -> Non
         for line in _objects(found, copy):
             click.echo(json.dumps(line))
     else:
-        for text in _lines(found, copy, directory if is_set_aside else None):
+        set_aside = directory if is_set_aside else None
+        for text in _lines(found, copy, set_aside):
             click.echo(text)
     if with_keys:
         show_keys(lambda: read_items(files, found), as_json=as_json)
@@ -161,15 +162,26 @@ def _lines(found: Inspection, copy: LiveCopy | None, set_aside: Path | None) -> 
 
 
 def _segment_line(each: SegmentFacts) -> str:
-    state = each.damage or ("last write incomplete" if each.is_torn else "complete")
     if each.is_before_gap or each.is_replaced or (each.is_unannounced and each.damage is None):
         state = "removed at next start"
-    numbers = [each.first_index, each.last_index, each.last_term]
-    first, last, term = ["-" if number is None else str(number) for number in numbers]
+    elif each.damage:
+        state = each.damage
+    elif each.is_torn:
+        state = "last write incomplete"
+    else:
+        state = "complete"
+
+    first = _number_cell(each.first_index)
+    last = _number_cell(each.last_index)
+    term = _number_cell(each.last_term)
     return f"{each.name:<18} {each.records:>8} {first:>10} {last:>10} {term:>6}  {state}"
 
 
 def _snapshot_line(each: SnapshotFacts) -> str:
-    term = "-" if each.term is None else str(each.term)
+    term = _number_cell(each.term)
     state = each.damage or "complete"
     return f"{each.name:<30} {each.keys:>9} {each.size_bytes:>12} {term:>6}  {state}"
+
+
+def _number_cell(number: int | None) -> str:
+    return "-" if number is None else str(number)

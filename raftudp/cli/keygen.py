@@ -52,9 +52,11 @@ def keygen(file: str | None, application: bool, key_file: str | None) -> None:
             servers = os.environ.get("RAFTUDP_SERVERS")
             pods = [name for name, _ in parse_named_servers(servers)] if servers else []
             is_new = fill_secret(file, replicas=pods)
-            click.echo(
-                f"{file} {'has a new key' if is_new else 'has a key already, which is kept'}"
-            )
+
+            if is_new:
+                click.echo(f"{file} has a new key")
+            else:
+                click.echo(f"{file} has a key already, which is kept")
         else:
             create_key_file(Path(file), text)
     except OSError as error:
@@ -63,7 +65,8 @@ def keygen(file: str | None, application: bool, key_file: str | None) -> None:
         sys.exit(1)
     except (ConfigurationError, KubernetesError) as error:
         click.echo(f"raftudp keygen: {error}", err=True)
-        sys.exit(WRONG_SETTINGS if isinstance(error, ConfigurationError) else 1)
+        status = WRONG_SETTINGS if isinstance(error, ConfigurationError) else 1
+        sys.exit(status)
 
 
 def _application_text(file: str | None, key_file: str | None) -> str:

@@ -152,9 +152,15 @@ def _end_of(lease: Lease) -> Callable[[], int]:
 
     @cache
     def after_loss_us() -> int:
-        return min(validity_of(lease).until_us, boot_us() + int(lease.ttl * 1e6 * TERMINATE_SHARE))
+        grace_us = int(lease.ttl * 1e6 * TERMINATE_SHARE)
+        return min(validity_of(lease).until_us, boot_us() + grace_us)
 
-    return lambda: validity_of(lease).until_us if lease.left_s else after_loss_us()
+    def deadline_us() -> int:
+        if lease.left_s:
+            return validity_of(lease).until_us
+        return after_loss_us()
+
+    return deadline_us
 
 
 def program() -> NoReturn:

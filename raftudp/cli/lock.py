@@ -168,9 +168,11 @@ def _run_forever(
         with connect() as client, ExitStack() as stack:
             held = wait_for(client.lock(name, ttl=job.ttl_s, hold=hold), stack, _say)
             assert held is not None, "the client is open"
+
             if cluster_id not in (None, client.cluster_id):  # a new client accepts any cluster
                 _say("the servers belong to a new cluster. The command continues with its lock")
             cluster_id = client.cluster_id
+
             if not quiet:
                 _say(f"got the lock {name!r}; starting the command")
             status, was_stopped = supervisor.run(held.token, partial(_until_us, held))

@@ -25,10 +25,12 @@ def default_source(command: str, if_none: str, *, accepts_empty_input: bool = Fa
     """
     if _has_input():
         # Under cron, a slow pipe is normal, and any output on standard error causes a mail.
-        if not select.select([0], [], [], SILENCE_S)[0] and (os.isatty(2) or is_up_running()):
+        readable, _, _ = select.select([0], [], [], SILENCE_S)
+        if not readable and (os.isatty(2) or is_up_running()):
             notes = ["Waiting for log lines on standard input.", *hints_for_up(command)]
             click.echo(" ".join(notes), err=True)
         return "-"
+
     if directory := directory_of_up():
         return directory
     if _is_input_readable() and accepts_empty_input:
@@ -46,12 +48,20 @@ def hints_for_up(command: str) -> list[str]:
 
 def _is_input_readable() -> bool:
     # A terminal is no input. `nohup` replaces it by a file that can't be read.
-    return not os.isatty(0) and fcntl.fcntl(0, fcntl.F_GETFL) & os.O_ACCMODE != os.O_WRONLY
+    if os.isatty(0):
+        return False
+    access_mode = fcntl.fcntl(0, fcntl.F_GETFL) & os.O_ACCMODE
+    return access_mode != os.O_WRONLY
 
 
 def _has_input() -> bool:
     """Whether standard input is a pipe or a file that may have log lines."""
-    return _is_input_readable() and not os.path.samestat(os.fstat(0), Path(os.devnull).stat())
+    if not _is_input_readable():
+        return False
+
+    standard_input = os.fstat(0)
+    null_device = Path(os.devnull).stat()
+    return not os.path.samestat(standard_input, null_device)
 
 
 def directory_of_up() -> str | None:
@@ -94,7 +104,8 @@ def files_in(names: Iterable[str]) -> list[str]:
 def _files_of(name: str) -> list[str]:
     with suppress(OSError):  # the caller reports the error when it opens the file
         if name != "-" and Path(name).is_dir():
-            if found := sorted(map(str, Path(name).glob("ss-*.log"))):
+            logs = Path(name).glob("ss-*.log")
+            if found := sorted(map(str, logs)):
                 return found
             raise click.ClickException(
                 f"{name} has no files ss-*.log. Give the --data-directory of `raftudp up`, or files"

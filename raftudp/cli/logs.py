@@ -170,7 +170,9 @@ def _start_files(
             is_abandoned = partial(has_up_moved, source)
 
     opened = {name: _open(name) for name in files_in(files)}
-    is_live = follows or not all(map(is_regular, opened.values()))
+    are_regular = map(is_regular, opened.values())
+    is_live = follows or not all(are_regular)
+
     read = partial(
         read_files, opened, sources, selection, follows=follows, is_abandoned=is_abandoned
     )
@@ -198,7 +200,8 @@ def _terminal_columns() -> int:
 def _open(name: str) -> io.FileIO:
     try:
         # Python aborts at its end if a thread still reads `sys.stdin`, so this is another object.
-        return WaitingInput(os.dup(0) if name == "-" else name)
+        source = os.dup(0) if name == "-" else name
+        return WaitingInput(source)
     except OSError as error:
         raise click.ClickException(
             f"{name} can't be read ({error.strerror}); give the name of a log file."
@@ -241,7 +244,8 @@ def _print(
                     assert_never(arrived)
 
         # Files end soon, so all their lines can wait, and their order is exact.
-        _write(merger, time.monotonic() if is_live else -math.inf)
+        now_s = time.monotonic() if is_live else -math.inf
+        _write(merger, now_s)
     return problems, has_lines
 
 

@@ -56,11 +56,14 @@ def misspelt_settings(environment: Iterable[str]) -> list[str]:
     known = SETTINGS | OTHER_OPTIONS | _NO_OPTIONS
     unknown = {name for name in names - known if not re.fullmatch(_OF_KUBERNETES, name)}
     candidates = sorted(SETTINGS - names)
-    return [
-        f"{_PREFIX}{name} is no setting, and is ignored; did you mean {_PREFIX}{setting}?"
-        for name in sorted(unknown)
-        if (setting := _resembled(name, candidates))
-    ]
+
+    warnings = []
+    for name in sorted(unknown):
+        if setting := _resembled(name, candidates):
+            warnings.append(
+                f"{_PREFIX}{name} is no setting, and is ignored; did you mean {_PREFIX}{setting}?"
+            )
+    return warnings
 
 
 def _resembled(name: str, settings: Iterable[str]) -> str | None:
@@ -79,7 +82,11 @@ def _similarity(name: str, setting: str) -> float:
     from difflib import SequenceMatcher  # noqa: PLC0415 (most commands start without it)
 
     ratio = SequenceMatcher(None, name, setting).ratio()
+
     short = name.replace("_", "")
     whole = setting.replace("_", "")
-    is_part = (len(short) >= 3 and whole.startswith(short)) or name.startswith(f"{setting}_")
-    return max(ratio, _SIMILARITY_MINIMUM + ratio / 4) if is_part else ratio
+    is_abbreviation = len(short) >= 3 and whole.startswith(short)
+    is_longer_name = name.startswith(f"{setting}_")
+    if is_abbreviation or is_longer_name:
+        return max(ratio, _SIMILARITY_MINIMUM + ratio / 4)
+    return ratio

@@ -191,10 +191,14 @@ def restore_command(
     if TOKENS in include and TOKEN_RECORD_PREFIX.decode() in keep:
         raise click.UsageError(f"Give either {KEEP_TOKENS} or --include {TOKENS}.")
     options = RestoreOptions(keys_only, mode, _kept_prefixes(keep), resume, include)
+
     output = Output(as_json=as_json)
-    save_current = save_current or new_name(Path("stdin") if str(file) == STANDARD_STREAM else file)
+    if not save_current:
+        beside = Path("stdin") if str(file) == STANDARD_STREAM else file
+        save_current = new_name(beside)
     save_to = destination(save_current, "nothing was changed")
     is_stdout = isinstance(save_to, StandardOutput)
+
     confirm_replacement = _asking(yes, output)
     if is_stdout and are_outputs_joined():
         confirm_replacement = _refusing_to_save(confirm_replacement)
@@ -211,6 +215,7 @@ def restore_command(
         expected = parse_named_servers(servers)
         place = marker_at(marker)
         key = optional_text(key_file)
+
         loss = None
         if lost is not None:
             confirm = _ask_nothing if dry_run else display.hidden_for(confirming(yes, output))
@@ -282,6 +287,7 @@ def _result_line(done: Restored, name: str) -> str:
     rest = f"; left out {counted(missing)}" if missing else ""
     if not done.is_changed:
         return f"Nothing was changed in the cluster {cluster_id}{rest}"
+
     if keys == done.facts.keys:
         size = done.facts.size_text
     else:
@@ -315,10 +321,8 @@ def _kept_prefixes(texts: Sequence[str]) -> tuple[bytes, ...]:
 
     if b"" in prefixes:
         raise WrongSettings("--keep is empty, so no key would be restored: give it a prefix")
-    if any(
-        one.startswith(RESERVED_PREFIX) and not one.startswith(TOKEN_RECORD_PREFIX)
-        for one in prefixes
-    ):
+    reserved = [one for one in prefixes if one.startswith(RESERVED_PREFIX)]
+    if not all(one.startswith(TOKEN_RECORD_PREFIX) for one in reserved):
         raise WrongSettings(
             f"--keep is not for the keys below {RESERVED_PREFIX.decode()}: leave it out. Locks"
             f" always stay. For tokens, use {KEEP_TOKENS}"
@@ -345,6 +349,7 @@ def _cancel(
         client_of(parse_named_servers(servers), key_file, marker) as client,
     ):
         is_cancelled = cancel_restore(client, timeout_s)
+
     if as_json:
         click.echo(json.dumps({"is_cancelled": is_cancelled}))
     elif is_cancelled:
@@ -359,11 +364,11 @@ def _cancel(
 def _signals_as_interrupts() -> Iterator[None]:
     """SIGTERM and SIGHUP act like Ctrl-C, unless they are ignored, as under `nohup`."""
     interrupt = StopSignals().handler(lambda: signal.default_int_handler(signal.SIGINT, None))
-    earlier = {
-        number: signal.signal(number, interrupt)
-        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-        if signal.getsignal(number) is not signal.SIG_IGN
-    }
+    earlier = {}
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) is not signal.SIG_IGN:
+            earlier[number] = signal.signal(number, interrupt)
+
     try:
         yield
     finally:

@@ -35,14 +35,16 @@ def _option(setting: Setting) -> Callable[[FC], FC]:
     """
     if setting.metavar is None:
         return option(setting.option, help=setting.help, cls=_Flag, is_flag=True, default=False)
+
+    def complete(_context: click.Context, _option: object, start: str) -> list[CompletionItem]:
+        return [CompletionItem(start, setting.path)] if setting.path else []
+
     return option(
         setting.option,
         metavar=setting.metavar,
         help=setting.help,
         default=setting.default,
-        shell_complete=lambda _context, _option, start: (
-            [CompletionItem(start, setting.path)] if setting.path else []
-        ),
+        shell_complete=complete,
     )
 
 

@@ -125,13 +125,15 @@ def gateway_settings(options: dict[str, Any]) -> GatewaySettings:
         raise WrongSettings("--tls-min-version needs --tls-certificate-file and --tls-key-file")
     require_cluster_key(options["key_file"])
 
+    servers = tuple(client_addresses(options["servers"]))
+    hosts = split_list(options["allow_host"])
     return GatewaySettings(
-        servers=tuple(client_addresses(options["servers"])),
+        servers=servers,
         key_file=options["key_file"],
         token_file=options["token_file"],
         marker=options["marker"],
         timeout_s=options["timeout"],
-        allowed_hosts=frozenset(map(str.lower, split_list(options["allow_host"]))),
+        allowed_hosts=frozenset(map(str.lower, hosts)),
         tls_certificate_file=options["tls_certificate_file"],
         tls_key_file=options["tls_key_file"],
         trusted_proxies=parse_networks("--trusted-proxies", options["trusted_proxies"]),
@@ -145,9 +147,11 @@ def run_gateway(settings: GatewaySettings, api: Api, options: dict[str, Any]) ->
     """Serve until SIGTERM or Ctrl-C. Raises ConfigurationError."""
     with loading():
         from raftudp.gateways.shared.running import run, serve  # noqa: PLC0415  # it needs the extra
+
     address = parse_host_port(options["listen"])
     log = GatewayLog(LogFormat(options["log_format"]), options["log_level"])
     logging.getLogger(key_file.__name__).disabled = True  # the log has `key_file_invalid`
+
     gc.freeze()  # a collection need not scan the loaded modules
     with _listen(address) as listener:
         run(serve(settings, api, listener, log, _handle_signals))

@@ -154,7 +154,8 @@ def setup(
         else:
             files = machine_files(root, wanted)
             installation.write_files(root, files)
-            click.echo("\n".join(str(root / path) for path in files))
+            written = [str(root / path) for path in files]
+            click.echo("\n".join(written))
     except (ConfigurationError, TextError) as error:
         raise WrongSettings(f"nothing was changed: {error}") from None
     except (RaftudpError, OSError) as error:
@@ -174,6 +175,7 @@ def _warn_of_dropped_restrictions(root: Path) -> None:
 def _read(option: str, path: str | None) -> str | None:
     if path is None:
         return None
+
     try:
         if path == "-":
             data = read_rest(sys.stdin.buffer, KEY_FILE_BYTES_MAXIMUM, path)
@@ -183,6 +185,7 @@ def _read(option: str, path: str | None) -> str | None:
     except (OSError, TextError) as error:
         why = getattr(error, "strerror", None) or error
         raise ConfigurationError(f"{option} {path} can't be read ({why})") from None
+
     if not text.strip():
         raise ConfigurationError(f"{option} {path} is empty. Copy it again")
     return text
@@ -226,6 +229,7 @@ def _set_up(wanted: MachineSettings) -> None:
         _tell_of_etcd(etcd_address, files[_ETCD_FILE].text)
     if wanted.restic is not None:
         click.echo("When the cluster has its data, try the upload:\nsystemctl start raftudp-backup")
+
     if TOKEN in files:
         users = "the gateway" if f"{SETTINGS}/http.env" in files else "etcd's API"
         click.echo(f"The administrator's token for {users} is in /{TOKEN}.")

@@ -49,6 +49,7 @@ def parse_faults(text: str) -> tuple[Fault, ...]:
     """Parse a list of faults, `all` or `none`; raises click.BadParameter with the known ones."""
     if text in ("all", "none"):
         return FAULTS if text == "all" else ()
+
     names = sorted({name.strip() for name in text.split(",") if name.strip()})
     unknown = [name for name in names if name not in Fault]
     if unknown:
@@ -84,7 +85,8 @@ class _ServersOption(click.Option):
         """The value of RAFTUDP_SERVERS, or None if it is unset or has addresses instead of a
         count.
         """
-        value = without_residue(super().resolve_envvar_value(ctx) or "")
+        text = super().resolve_envvar_value(ctx) or ""
+        value = without_residue(text)
         return value if value and ":" not in value else None
 
 

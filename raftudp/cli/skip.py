@@ -55,5 +55,8 @@ def skip(
     ):
         confirm = confirming(yes, Output(as_json=as_json))
         skip_command(client, index, confirm, timeout=timeout, force=force)
-    text = f"The command at index {index} is skipped. The cluster continues."
-    click.echo(json.dumps({"index": index}) if as_json else text)
+
+    if as_json:
+        click.echo(json.dumps({"index": index}))
+    else:
+        click.echo(f"The command at index {index} is skipped. The cluster continues.")

@@ -19,10 +19,13 @@ def for_same_cluster(message: str) -> str:
     text, _, command = message.rpartition("\n")
     if not text or not command.startswith("raftudp ") or " --servers " in command:
         return message
+
     context = click.get_current_context()
     for name, flag in (("servers", "--servers"), ("key_file", "--key-file")):
         if context.get_parameter_source(name) is ParameterSource.COMMANDLINE:
-            command += f" {flag} {shlex.quote(str(context.params[name]))}"
+            value = str(context.params[name])
+            command += f" {flag} {shlex.quote(value)}"
+
     places = places_of(os.environ.get("RAFTUDP_MARKER"), context.params["key_file"])
     if places.known_in_pod is not None:
         command = f"{kubectl_command(places.namespace, 'exec', places.pod, '--')} {command}"

@@ -109,9 +109,11 @@ class SupervisedCommand(NamedTuple):
 
     def check(self) -> None:
         """End this program if the command can't be run."""
-        if shutil.which(program := self.command[0]) is None:
+        program = self.command[0]
+        if shutil.which(program) is None:
             is_there = "/" in program and Path(program).exists()
-            sys.exit(_cannot_run(self, errno.EACCES if is_there else errno.ENOENT))
+            reason = errno.EACCES if is_there else errno.ENOENT
+            sys.exit(_cannot_run(self, reason))
 
 
 class CommandEnd(NamedTuple):
@@ -222,9 +224,11 @@ class Supervisor:
     def _end(self) -> int:
         """Stop the command, if it runs. Returns the exit status of the supervisor."""
         self._channel.close()
-        status = os.waitstatus_to_exitcode(os.waitpid(self._process, 0)[1])
+        _, wait_status = os.waitpid(self._process, 0)
+        status = os.waitstatus_to_exitcode(wait_status)
         if status >= 0 and not self._job.waits_for_background:
             return status
+
         processes = CommandProcesses()
         while processes.reap_and_check():  # the supervisor was killed
             processes.send(signal.SIGKILL)
@@ -296,11 +300,13 @@ class _Supervision:
             if self._channel is None or self.is_stopping:
                 return FAILED
             self._wait(CHECK_S)
+
         while self._processes.reap_and_check():
             waits_for_all = self._job.waits_for_background or self.is_stopping
             if self._processes.status is not None and not waits_for_all:
                 break
             self._wait(self._stop_in_time(self._processes))
+
         status = self._processes.status
         assert status is not None, "the command itself has ended too"
         return _as_in_shells(status)
@@ -310,8 +316,11 @@ class _Supervision:
         arrive. A message is handled at once.
         """
         channel = self._channel
-        sources = [self._ended, *([] if channel is None else [channel.fileno()])]
-        readable = select.select(sources, [], [], timeout_s)[0]
+        sources = [self._ended]
+        if channel is not None:
+            sources.append(channel.fileno())
+        readable, _, _ = select.select(sources, [], [], timeout_s)
+
         if self._ended in readable:
             os.read(self._ended, 4_096)
         if channel is not None and channel.fileno() in readable:
