@@ -59,7 +59,8 @@ def misspelt_settings(environment: Iterable[str]) -> list[str]:
 
     warnings = []
     for name in sorted(unknown):
-        if setting := _resembled(name, candidates):
+        setting = _resembled(name, candidates)
+        if setting:
             warnings.append(
                 f"{_PREFIX}{name} is no setting, and is ignored; did you mean {_PREFIX}{setting}?"
             )

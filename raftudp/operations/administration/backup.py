@@ -166,7 +166,8 @@ class _ReadAhead:
 
         # The replica had not produced the block yet. It may have got the later requests after that.
         for later in list(self._asked):
-            if (early := self._wait_for(later)) is not None and early.block.data:
+            early = self._wait_for(later)
+            if early is not None and early.block.data:
                 self._arrived[later] = early
         self._backlog = Backlog(2, BACKUP_BLOCKS_AHEAD)
         return fetched
@@ -230,11 +231,13 @@ class Download:
                 why = _BUSY if error.is_overload else str(error)
                 if self._settings.clock() >= self._deadline_s:
                     raise BackupError(f"The backup was not made: {why}") from None
+
                 if why != told:
                     told = why
                     self._settings.progress(
                         f"The backup could not be made yet, and is tried again. {why}"
                     )
+
                 self._settings.sleep(RETRY_S)
                 writer.restart()
             except ClientError as error:
@@ -279,7 +282,8 @@ class Download:
 
     def _tell(self, fetched_bytes: int, size_bytes: int) -> None:
         if self._show is not None:
-            self._show(fetched_bytes / size_bytes if size_bytes else None)
+            share = fetched_bytes / size_bytes if size_bytes else None
+            self._show(share)
         elif fetched_bytes - self._told_bytes >= TELL_BYTES:
             self._told_bytes = fetched_bytes
             of_all = f" of {size_bytes / MIB:.0f}" if size_bytes else ""

@@ -46,7 +46,8 @@ class _SliceRun:
             self.first_key = taken.keys[0]
         self.last_key = taken.keys[-1]
         self.keys += len(taken.keys)
-        self.has_leases = self.has_leases or bool(leased_keys(*taken))
+        if not self.has_leases:
+            self.has_leases = bool(leased_keys(*taken))
 
 
 class SliceNotes:
@@ -88,7 +89,9 @@ class BackupExcerpt:
         return str(self._backup)
 
     def slices(self) -> Iterator[Slice]:
-        prefixes = {RESERVED_PREFIX, *(widest_prefix(*one) for one in self.facts.folders.items())}
+        folders = self.facts.folders
+        prefixes = {widest_prefix(folder, program) for folder, program in folders.items()}
+        prefixes.add(RESERVED_PREFIX)
         return self._backup.some_slices(self._notes.are_needed(prefixes))
 
     outline = slices

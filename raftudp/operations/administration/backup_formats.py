@@ -28,12 +28,15 @@ def open_backup(
 
     For a backup in raftudp's own format, `see` is called with each slice of data during the check.
     """
-    if isinstance(source, Path) and (db := etcd_file_in(source)) is not None:
-        raise BackupError(f"{source} is a folder of etcd. Give this file:\n{db}")
+    etcd_file = etcd_file_in(source) if isinstance(source, Path) else None
+    if etcd_file is not None:
+        raise BackupError(f"{source} is a folder of etcd. Give this file:\n{etcd_file}")
+
     with ExitStack() as stack:
         if not _is_from_etcd(source):
             yield OwnBackup(source, verify(source, see))
             return
+
         if not has_sqlite():
             raise BackupError(f"{source} can't be read: {NO_SQLITE}.")
         from raftudp.operations.administration.etcd_files.snapshot import open_snapshot  # noqa: PLC0415  # it needs sqlite3

@@ -192,7 +192,8 @@ def _unnamed_file(directory: Path) -> BinaryIO | None:
     """Create an unnamed file in `directory`, which `_link` can name later. Returns None if that
     fails or is not supported.
     """
-    if (flag := getattr(os, "O_TMPFILE", 0)) and _OPEN_FILES.is_dir():
+    flag = getattr(os, "O_TMPFILE", 0)
+    if flag and _OPEN_FILES.is_dir():
         with suppress(OSError):
             return _private_file(directory, flag)
     return None
@@ -347,6 +348,7 @@ class TemporaryCopy:
                 data = self.file.getvalue() + data
                 self.file = TemporaryFile(dir=self.directory)  # noqa: SIM115  # closed with `self`
                 weakref.finalize(self, _close, self.file)
+
         self.file.seek(0, os.SEEK_END)
         self.file.write(data)
         self.file.flush()
@@ -418,6 +420,7 @@ class ReadOnce:
         except OSError as error:
             where = f"{copy.directory}: " if copy.directory else ""
             raise self._not_copied(f"{where}{error.strerror}") from None
+
         if copy.size_bytes > BACKUP_INPUT_BYTES_MAXIMUM:
             raise BackupError(
                 f"Standard input has more than {size_text(BACKUP_INPUT_BYTES_MAXIMUM)}. Save the"
@@ -433,6 +436,7 @@ class ReadOnce:
         stream = self._stream
         # A buffered `read` would wait for a whole block.
         read = stream.read1 if isinstance(stream, io.BufferedIOBase) else stream.read
+
         began_s = monotonic_s()
         data = read(BACKUP_BLOCK_BYTES)
         if (waited_s := monotonic_s() - began_s) > timeout_s:

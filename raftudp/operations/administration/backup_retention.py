@@ -29,7 +29,10 @@ def replacing_file(path: Path, tell: Callable[[str], None]) -> NewFile:
 
     def make_room(new: Path) -> None:
         _require_replaceable(path)
-        if path.stat().st_size and (reason := _reason_to_keep(path, new)):
+        if not path.stat().st_size:
+            return
+
+        if reason := _reason_to_keep(path, new):
             names = (path.with_name(f"{path.name}.kept-{number}") for number in count(1))
             unused = next(name for name in names if not os.path.lexists(name))
             path.rename(unused)
@@ -84,12 +87,9 @@ def rotate(directory: Path, keep: int, tell: Callable[[str], None]) -> None:
     `keep`. Raises OSError.
     """
     present_name = nightly_name()
+    nightly = [path for path in directory.iterdir() if _NIGHTLY_NAME.fullmatch(path.name)]
     # Files with a future date don't count, or they would displace the new one.
-    files = sorted(
-        path
-        for path in directory.iterdir()
-        if _NIGHTLY_NAME.fullmatch(path.name) and path.stem <= present_name and path.is_file()
-    )
+    files = sorted(path for path in nightly if path.stem <= present_name and path.is_file())
     delete_superseded(files, files[-keep:], tell)
 
 

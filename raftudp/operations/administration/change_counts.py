@@ -47,7 +47,9 @@ class ChangeCount:
         if not self.keys:
             self._group_below(_common_folder(min(keys), max(keys)))
         elif not all(map(bytes.startswith, keys, repeat(earlier))):
-            self._group_below(_common_folder(min(earlier, *keys), max(earlier, *keys)))
+            lowest = min(earlier, *keys)
+            highest = max(earlier, *keys)
+            self._group_below(_common_folder(lowest, highest))
             self._groups = Counter({group_of(earlier, self._pattern): self.keys})
 
         self.keys += len(keys)
@@ -77,18 +79,22 @@ class ChangeCount:
         """
         largest = self._groups.most_common(GROUPS_SHOWN)
         if self.keys <= EXAMPLES or largest[0][1] == 1:
-            return ", ".join(map(shown_key, self._first)) + self._rest(self.keys - len(self._first))
+            examples = ", ".join(map(shown_key, self._first))
+            return examples + self._rest(self.keys - len(self._first))
 
         # A group of one key summarises nothing, so a few of them are enough as examples.
         with_several_keys = [(name, count) for name, count in largest if count > 1]
         with_one_key = [(name, count) for name, count in largest if count == 1]
         shown = with_several_keys + with_one_key[:EXAMPLES]
 
-        parts = [
-            f"{shown_key(name)} ({count})" if self._pattern.match(name) else shown_key(name)
-            for name, count in shown
-        ]
-        return ", ".join(parts) + self._rest(self.keys - sum(count for _, count in shown))
+        parts = [self._group_text(name, count) for name, count in shown]
+        shown_keys = sum(count for _, count in shown)
+        return ", ".join(parts) + self._rest(self.keys - shown_keys)
+
+    def _group_text(self, name: bytes, count: int) -> str:
+        if self._pattern.match(name):
+            return f"{shown_key(name)} ({count})"
+        return shown_key(name)
 
     def _rest(self, keys: int) -> str:
         """The text that counts the keys that are not shown, and names their common folder if
@@ -100,7 +106,8 @@ class ChangeCount:
     @property
     def amount(self) -> str:
         """The number of keys as text, such as "2 keys with a lease"."""
-        return f"{self.keys} key{'' if self.keys == 1 else 's'} {self._detail}".rstrip()
+        noun = "key" if self.keys == 1 else "keys"
+        return f"{self.keys} {noun} {self._detail}".rstrip()
 
     def __str__(self) -> str:
         return f"{self._verb} {self.amount}: {self.names}"
@@ -108,7 +115,9 @@ class ChangeCount:
 
 def _common_folder(lowest: bytes, highest: bytes) -> bytes:
     end = 0
-    while (part := _PART.match(lowest, end)) and highest.startswith(part[0], end):
+    while part := _PART.match(lowest, end):
+        if not highest.startswith(part[0], end):
+            break
         end = part.end()
     return lowest[:end]
 

@@ -177,10 +177,13 @@ class _Creation(AdministrativeCommand):
         """Continue from what the marker file says until the cluster is open to clients."""
         if content.state is not MarkerState.CREATING:
             return self._reopen(content)
-        self._wait_until_heard(content, self._join_members(content))
+
+        progress = self._join_members(content)
+        self._wait_until_heard(content, progress)
         self._mark_created(content)
         self._say("the cluster is created; opening it to clients")
         self._open(content.cluster, "created")
+
         notices = self._risks()
         if self._replaces_lost:
             notices += (OTHER_CLIENTS,)
@@ -203,11 +206,13 @@ class _Creation(AdministrativeCommand):
         answers = self._wait_for_all()
         if any(answer.cluster is not None for answer in answers.values()):
             return self._marker.read() or self._write_lost_marker(answers)
+
         evidence = self._evidence(answers, None)
         if objection := objection_to_init(evidence, self._site, in_memory=self._settings.in_memory):
             if (earlier := self._marker.read()) is None:
                 raise FoundingError(str(objection))
             return earlier
+
         before_creation()
         content = self._new_content(answers)
         if self._marker.create(content):
@@ -227,6 +232,7 @@ class _Creation(AdministrativeCommand):
             if not self._pause():
                 raise self._refusal(advice.MARKER_LOST, name=name, cluster_id=cluster.cluster_id)
             answers = self._ask(self._expected)
+
         if not self._marker.create(content):
             return self._earlier()
         self._say(f"the marker file was missing, and is written again: {self._marker}")
@@ -253,7 +259,8 @@ class _Creation(AdministrativeCommand):
         holding = [answer for answer in asked.values() if answer.cluster is not None]
         agree = all(a.cluster == cluster and a.membership.members == members for a in holding)
         is_open = any(answer.is_open for answer in told)
-        if not agree or not is_open or instances != {s.name: s.instance_id for s in members}:
+        member_instances = {member.name: member.instance_id for member in members}
+        if not agree or not is_open or instances != member_instances:
             return None
 
         state = MarkerState.CREATED if cluster.epoch == 1 else MarkerState.RECOVERED
@@ -321,6 +328,7 @@ class _Creation(AdministrativeCommand):
         if content is None:
             evidence = self._listed(self._ask(self._expected), None)
             raise FoundingError(str(nothing_to_replace(evidence, self._site)))
+
         if content.cluster.cluster_id != lost:
             if content.state is MarkerState.CREATING:
                 self._say("a new cluster is being created already; continuing with that cluster")
@@ -330,6 +338,7 @@ class _Creation(AdministrativeCommand):
                 f" {content.cluster.cluster_id.hex()}, not to {lost.hex()}. Nothing was changed."
                 " Check the ID and the marker file."
             )
+
         both = [name for name, _ in self._expected if name in self._gone]
         if both:
             raise FoundingError(
@@ -347,6 +356,7 @@ class _Creation(AdministrativeCommand):
             epoch += 1
         answers, _ = self._require_all_empty(content)
         fresh = self._new_content(answers, epoch)
+
         if not self._marker.replace(content, fresh):
             return self._earlier()
         self._say(f"creating the cluster {fresh.cluster.cluster_id.hex()}")
@@ -380,6 +390,7 @@ class _Creation(AdministrativeCommand):
             "First start every other server that may still have data, also those that joined later."
             " Otherwise that data is lost too."
         )
+
         lines += map(str, changed_addresses(evidence))
         if self._is_durable:
             lines.append(advice.SAVE_SET_ASIDE.text)
@@ -417,7 +428,10 @@ class _Creation(AdministrativeCommand):
         would begin at the lowest feature level. A third of the timeout is left for the opening.
         """
         clock = self._settings.clock
-        end_s = clock() + min(UNHEARD_WAIT_S, (self._deadline_s - clock()) * 2 / 3)
+        began_s = clock()
+        remaining_s = self._deadline_s - clock()
+        end_s = began_s + min(UNHEARD_WAIT_S, remaining_s * 2 / 3)
+
         while view.unheard and clock() < end_s and self._pause():
             latest = self._progress_of_members(content)
             if latest.evidence.leader is not None:  # only a leader knows whom it has heard
@@ -428,8 +442,12 @@ class _Creation(AdministrativeCommand):
     def _progress_of_members(self, content: MarkerContent) -> _MemberProgress:
         members = content.membership.members
         answers = self._ask([(member.name, member.address) for member in members])
-        view = _MemberProgress([], [], [], [], self._evidence(answers, content), is_committed=False)
+        evidence = self._evidence(answers, content)
+        view = _MemberProgress(
+            joined=[], waiting=[], gone=[], silent=[], evidence=evidence, is_committed=False
+        )
         is_committed = False
+
         for member in members:
             answer = answers.get(member.name)
             if answer is None:
@@ -483,9 +501,10 @@ class _Creation(AdministrativeCommand):
     def _why_closed(self, evidence: Evidence, error: ClientError) -> str:
         """Why the cluster does not work now, and what to do."""
         why = str(error) if error.finding is None else for_prompt(error.finding, self._places)
-        empty = Names(() if evidence.joined else evidence.answers)
-        if empty and (found := objection_to_init_after_loss(evidence, self._site)):
-            why = str(found._replace(problem=f"{empty} {empty:is|are} empty."))
+        if not evidence.joined and evidence.answers:
+            empty = Names(evidence.answers)
+            if found := objection_to_init_after_loss(evidence, self._site):
+                why = str(found._replace(problem=f"{empty} {empty:is|are} empty."))
         return f"The cluster exists, but does not work now. {why}"
 
     def _risks(self) -> tuple[str, ...]:

@@ -58,7 +58,11 @@ def source_of(facts: BackupFacts, cluster_id: bytes) -> Source:
 
 def has_keys(present: CheckedBackup, source: Source) -> bool:
     """Whether a cluster has a key that a restore from this source replaces."""
-    return any(section.data_and_access(source)[0] for section in _Pass(present).sections())
+    for section in _Pass(present).sections():
+        data, _ = section.data_and_access(source)
+        if data:
+            return True
+    return False
 
 
 class BackupComparison:
@@ -207,13 +211,15 @@ class BackupComparison:
             (changed, self.changed, self.tokens.changed),
             (deleted, self.deleted, self.tokens.deleted),
         ):
-            count.add_all(list(filterfalse(tokens.__contains__, keys)) if tokens else keys)
+            other_keys = list(filterfalse(tokens.__contains__, keys)) if tokens else keys
+            count.add_all(other_keys)
             of_tokens.extend(token_keys(keys))
         self.expiring.count(present, saved, written=added + changed)
 
     def _compare_access(self, present: dict[bytes, bytes], saved: dict[bytes, bytes]) -> None:
         for key, value in saved.items():
-            if key not in present or merged_access(key, present[key], value) != present[key]:
+            old_value = present.get(key)
+            if old_value is None or merged_access(key, old_value, value) != old_value:
                 self._is_outdated = True
                 self.new_access_keys.append(key)
 

@@ -34,7 +34,9 @@ def find_cluster(
         content = change.content or marker.read()
     if content is None:
         raise BackupError(f"The marker file {marker} was removed. Run the same command again.")
-    return CreatedCluster(content.cluster, content.state is MarkerState.CREATING, ())
+
+    is_new = content.state is MarkerState.CREATING
+    return CreatedCluster(content.cluster, is_new, notices=())
 
 
 def would_change(
@@ -51,6 +53,7 @@ def would_change(
             if fetched is not None:
                 steps.check_machine(fetched)
             step = procedure.send(fetched)
+
         if isinstance(step, AskToReplace):
             present.check_place(step.present, is_resumed=is_pending)
         return True
@@ -79,7 +82,9 @@ class _ReadOnlyMarker:
         raise _WouldChange(content)
 
     def replace(self, expected: MarkerContent, content: MarkerContent) -> NoReturn:
-        raise _WouldChange(expected if content.cluster == expected.cluster else content)
+        if content.cluster == expected.cluster:
+            raise _WouldChange(expected)
+        raise _WouldChange(content)
 
 
 class _ReadOnlyReplicas:

@@ -47,6 +47,7 @@ class EditedBackup:
             if isinstance(taken, RecordsSlice) and taken.keys:
                 keys, records = taken
                 due = bisect_right(waiting, keys[-1])
+
                 start = 0
                 for key in waiting[:due]:
                     after = bisect_right(keys, key)
@@ -56,6 +57,7 @@ class EditedBackup:
                         yield RecordsSlice(keys[start:end], records[start:end])
                     yield from self._new([key])
                     start = after
+
                 del waiting[:due]
                 if start < len(keys):
                     yield RecordsSlice(keys[start:], records[start:])
@@ -77,7 +79,8 @@ class EditedBackup:
         )
 
     def _new(self, keys: list[bytes]) -> list[RecordsSlice]:
-        return [RecordsSlice([key], [record]) for key in keys if (record := self._edits[key])]
+        edits = [(key, self._edits[key]) for key in keys]
+        return [RecordsSlice([key], [record]) for key, record in edits if record]
 
 
 def records_of(data: CheckedBackup) -> Iterator[tuple[bytes, bytes]]:
@@ -88,4 +91,5 @@ def records_of(data: CheckedBackup) -> Iterator[tuple[bytes, bytes]]:
 
 
 def _memory_of(records: Mapping[bytes, bytes]) -> int:
-    return KEY_MEMORY_BYTES * len(records) + page_bytes(list(records), list(records.values()))
+    data_bytes = page_bytes(list(records), list(records.values()))
+    return KEY_MEMORY_BYTES * len(records) + data_bytes

@@ -164,8 +164,11 @@ class FolderSearch:
     def see(self, key: bytes, value: bytes) -> None:
         """Record which `KnownProgram.signs` match a key from `possible_signs` and its value."""
         for program, of_key, of_value in _SIGNS:
-            if (match := of_key.search(key)) and of_value.search(value):
-                self._seen.setdefault((key[: match.start(1)], program), set()).add(of_key.pattern)
+            match = of_key.search(key)
+            if match and of_value.search(value):
+                folder = key[: match.start(1)]
+                signs = self._seen.setdefault((folder, program), set())
+                signs.add(of_key.pattern)
 
     def folders(self) -> Folders:
         """The programs that were found, by the key prefix of each installation. A prefix counts if

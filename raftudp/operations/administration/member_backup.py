@@ -67,7 +67,8 @@ def choose_machine(name: str | None, *, keys_only: bool) -> MachineChoice:
     """Build the `MachineChoice` for a state machine named as `MODULE:CLASS`. Raises
     ConfigurationError.
     """
-    return MachineChoice(find_machine(name) if name and not keys_only else None, keys_only)
+    make = find_machine(name) if name and not keys_only else None
+    return MachineChoice(make, keys_only)
 
 
 class _Copy(NamedTuple):
@@ -93,7 +94,7 @@ def back_up_member(
     address, status = _find(client, member, settings.timeout_s)
     with writing(place, settings.progress, _OTHER_PLACES) as destination, _explaining(machine):
         received = _Received(machine)
-        download = Download(AdminSteps(client, backup_from=address), settings, None)
+        download = Download(AdminSteps(client, backup_from=address), settings, show=None)
         download.fetch(received, destination)
         return _save(received.finish(status.name), destination)
 
@@ -110,6 +111,7 @@ def _find(client: Client, member: str, timeout_s: float) -> tuple[str, StatusAns
                 raise _not_made(f"{member} is empty. `raftudp status` shows who has data.")
             # All blocks must come from the replica whose name the backup will carry.
             return ReplicaAddress(address, answer.name), answer
+
     if not names:
         raise _not_made(f"no server answers. Check --servers and --key-file. {_FROM_DIRECTORY}")
     raise _not_made(
@@ -139,11 +141,13 @@ class _Received:
         self._size_bytes += len(data)
         # Later, the command needs memory to encode the backup and to buffer standard output.
         _require_memory(SPARE_MEMORY_BYTES + min(self._size_bytes, 2 * HELD_BYTES_MAXIMUM))
+
         if self._replay is None:
             data = self._tail.feed(data)
             if self._tail.base_index is None:
                 return
             self._replay = self._machine.replay(self._tail.entries)
+
         for taken in self._snapshot.feed(data):
             self._replay.load(taken)
 
@@ -171,7 +175,9 @@ def back_up_directory(
     """Save the data of a data directory, which is only read. Raises BackupError."""
     if isinstance(place, Path) and place.parent.resolve() == directory.resolve():
         raise _not_made(f"{place} is in the data directory. Write it to another place.")
-    if not _is_set_aside(directory) and (copy := find_live_copy(directory)) is not None:
+
+    copy = None if _is_set_aside(directory) else find_live_copy(directory)
+    if copy is not None:
         raise _not_made(
             f"{directory}: {copy.problem}. Give {copy.original} instead. If you want the data of"
             f" this copy, name it {SET_ASIDE}000001."
@@ -213,9 +219,8 @@ def _read_once(directory: Path, machine: MachineChoice) -> _Copy:
     written_s = max((directory / one.name).stat().st_mtime for one in found.segments)
     written_s = min(written_s, time.time())  # a closed segment has a time in the next second
     head = replay_directory(files, found, replay)
-    return _Copy(
-        found.log.identity.name, replay.state, head, datetime.fromtimestamp(written_s, UTC)
-    )
+    written_at = datetime.fromtimestamp(written_s, UTC)
+    return _Copy(found.log.identity.name, replay.state, head, written_at)
 
 
 def _save(copy: _Copy, destination: Destination) -> BackupFacts:
@@ -226,6 +231,7 @@ def _save(copy: _Copy, destination: Destination) -> BackupFacts:
         raise _not_made(
             f"{member} has only an unfinished restore. Keep the backup that was being restored."
         )
+
     writer = BackupWriter(destination, member, written_at)
     source = backup_source(state, head)
     while not source.is_read:

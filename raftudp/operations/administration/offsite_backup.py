@@ -41,7 +41,7 @@ def back_up_offsite(
     path = directory / nightly_name()
     advice = "Use a directory that is writable and has free space."
     facts = back_up(source, path, settings, advice=advice, is_kept=False)
-    cluster_id = facts.cluster[0].hex()
+    cluster_id = facts.cluster.cluster_id.hex()
     made_at = datetime.now(UTC)
     saved = path
 
@@ -79,7 +79,8 @@ def delete_earlier_attempts(latest: Path, tell: Callable[[str], None]) -> None:
     """
     attempts = sorted(latest.parent.glob(f"raftudp-*{latest.suffix}"))
     by_day = {path.name.partition("T")[0]: path for path in attempts}
-    kept = {latest, *list(by_day.values())[-NOT_UPLOADED_DAYS:]}
+    last_of_each_day = list(by_day.values())
+    kept = {latest, *last_of_each_day[-NOT_UPLOADED_DAYS:]}
     if not kept.issuperset(attempts):
         delete_superseded(attempts, kept, tell)
 
@@ -135,9 +136,10 @@ def _require_own_repository(backup: OwnBackup, upload: UploadSettings) -> None:
     """
     cluster_id = backup.facts.cluster.cluster_id.hex()
     found = restic.backups(upload.open_timeout_s)
-    if not found or (owner := found[0].cluster_id) == cluster_id:
+    if not found or found[0].cluster_id == cluster_id:
         return
 
+    owner = found[0].cluster_id
     if owner != upload.replaces:
         raise BackupError(
             f"The repository belongs to the cluster {owner}, and this is {cluster_id}. Each cluster"

@@ -88,12 +88,12 @@ class ProgramKeys:
         unused = _without_keys(present, self._chosen) if lost else ()
         needed = {key for folder, one in lost.items() for key in _written(folder, one)}
         # Where --keep has nothing to keep, it must not open the store without the guard.
-        yielding = tuple(one for one in unused if any(key.startswith(one) for key in needed))
+        yielding = tuple(one for one in unused if _covers_any(one, needed))
         chosen = tuple(one for one in self._chosen if one not in yielding)
         guarded = {
             folder: one
             for folder, one in lost.items()
-            if not any(key.startswith(chosen) for key in _written(folder, one))
+            if not _covers_any(chosen, _written(folder, one))
         }
 
         edits = self._guards(guarded)
@@ -134,6 +134,7 @@ class ProgramKeys:
     def _left_out(self, edits: Edits, found: Folders) -> dict[str, list[bytes]]:
         if not edits:
             return {}
+
         left_out: dict[str, list[bytes]] = {}
         for key, record in records_of(self._backup):
             if key not in edits:
@@ -154,6 +155,7 @@ class ProgramKeys:
         """
         if not folders:
             return {}
+
         revision = max(1, self._backup.facts.revision)
         all_folders = tuple(folders)
 
@@ -167,6 +169,7 @@ class ProgramKeys:
         for folder, one in folders.items():
             for name, value in ((one.identity, b""), *one.guard):
                 edits[folder + name] = new(folder + name, value)
+
         for key, record in records_of(self._backup):
             if not key.startswith(all_folders):
                 continue
@@ -264,6 +267,10 @@ def _written(folder: bytes, program: KnownProgram) -> list[bytes]:
     return [folder + program.identity, *(folder + name for name, _ in program.guard)]
 
 
+def _covers_any(prefixes: bytes | tuple[bytes, ...], keys: Collection[bytes]) -> bool:
+    return any(key.startswith(prefixes) for key in keys)
+
+
 def _still_guarded(running: Folders, present: CheckedBackup) -> Iterator[bytes]:
     """Yield the key prefixes of the installations that still have a `KnownProgram.guard` value from
     an earlier restore.
@@ -273,11 +280,14 @@ def _still_guarded(running: Folders, present: CheckedBackup) -> Iterator[bytes]:
         for folder, one in running.items()
         for name, value in one.guard
     }
+
     if not guards:
         return
     for key, record in records_of(present):
-        if key in guards and key_value_of(key, record).value == guards[key][1]:
-            yield guards[key][0]
+        if key in guards:
+            folder, guard_value = guards[key]
+            if key_value_of(key, record).value == guard_value:
+                yield folder
 
 
 def _without_keys(data: CheckedBackup, prefixes: tuple[bytes, ...]) -> tuple[bytes, ...]:
@@ -299,6 +309,7 @@ def _around(
     because --resume can recover only the prefixes of an interrupted restore.
     """
     taken = {key[:end] for key in needed for end in range(len(key) + 1)}
+
     narrower = set()
     without = []
     for key, _ in records_of(backup):
@@ -312,12 +323,15 @@ def _around(
 
 
 def _joined(chosen: tuple[bytes, ...], of_programs: Folders) -> tuple[bytes, ...]:
-    prefixes = (*chosen, *sorted(one for one in of_programs if not one.startswith(chosen)))
+    uncovered = sorted(one for one in of_programs if not one.startswith(chosen))
+    prefixes = (*chosen, *uncovered)
+
     if (
         len(prefixes) > RESTORE_KEPT_PREFIXES_MAXIMUM
         or sum(map(len, prefixes)) > RESTORE_KEPT_BYTES_MAXIMUM
     ):
-        names = " and ".join(sorted({one.name for one in of_programs.values()})) or "--keep"
+        programs = {one.name for one in of_programs.values()}
+        names = " and ".join(sorted(programs)) or "--keep"
         raise BackupError(
             f"The keys of {names} must stay as they are, but a restore can't keep {len(prefixes)}"
             f" prefixes such as {shown_key(prefixes[-1])}. Give --keep a shorter prefix that covers"

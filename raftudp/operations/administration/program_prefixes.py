@@ -25,6 +25,7 @@ def prefixes_for(
 
     widest = {folder: widest_prefix(folder, program) for folder, program in folders.items()}
     candidates = {*folders, *widest.values()}
+
     own: dict[bytes, bytes] = {}
     shared: set[bytes] = set()
     for key in _keys_below(all_data, set(widest.values())):
@@ -44,12 +45,12 @@ def prefixes_for(
         if key.startswith(prefix)
     }
 
-    whole = {
-        folder if widest[folder] in shared else widest[folder]: program
-        for folder, program in folders.items()
-        if folder not in shared
-    }
-    return {key: one for key, one in single.items() if key not in inseparable} | whole, inseparable
+    prefixes = {key: one for key, one in single.items() if key not in inseparable}
+    for folder, program in folders.items():
+        if folder not in shared:
+            prefix = folder if widest[folder] in shared else widest[folder]
+            prefixes[prefix] = program
+    return prefixes, inseparable
 
 
 def shortened(
@@ -63,16 +64,19 @@ def shortened(
     between: dict[int, tuple[bytes, bytes]] = {}
     for key in _keys_below(all_data, [b"/"]):
         at = bisect(ordered, key)
-        if not key.startswith((*ordered[max(0, at - 1) : at], *kept)):
+        preceding = ordered[max(0, at - 1) : at]
+        if not key.startswith((*preceding, *kept)):
             first, last = between.get(at, (key, key))
             between[at] = min(first, key), max(last, key)
     others = sorted(key for pair in between.values() for key in pair)
 
     def cut(prefix: bytes) -> bytes:
         at = bisect(others, prefix)
+        neighbours = others[max(0, at - 1) : at + 1]
         for length in range(2, len(prefix)):
-            if not any(key.startswith(prefix[:length]) for key in others[max(0, at - 1) : at + 1]):
-                return prefix[:length]
+            shorter = prefix[:length]
+            if not any(key.startswith(shorter) for key in neighbours):
+                return shorter
         return prefix
 
     return {cut(prefix): program for prefix, program in prefixes.items()}

@@ -264,7 +264,8 @@ class _Recovery(AdministrativeCommand):
                 " data."
             )
         if evidence.foreign:
-            lines.append(str(advice.FOREIGN.found(addresses=Names(evidence.foreign))))
+            foreign = advice.FOREIGN.found(addresses=Names(evidence.foreign))
+            lines.append(str(foreign))
         if heard:
             lines.append("Check the firewalls first. The recovery may not be necessary.")
 
@@ -299,10 +300,12 @@ class _Recovery(AdministrativeCommand):
         """
         if self._surviving_member(self._survey(seen)) != member:
             raise self._refusal(advice.SURVIVOR_RESTARTED, survivor=member.name)
+
         cluster_id, epoch, _ = seen.cluster
         cluster = Cluster(cluster_id, epoch + 1, self._settings.random_bytes(IDENTIFIER_BYTES))
         survivors = Membership((member,))
         content = MarkerContent(MarkerState.RECOVERING, cluster, survivors, tuple(seen.servers))
+
         if not self._marker.replace(seen, content):
             raise RecoveryError(f"Nothing was changed by this command. {self._marker_changed()}")
         self._say(f"recovering from {self._survivor}, in recovery epoch {cluster.epoch}")
@@ -333,14 +336,18 @@ class _Recovery(AdministrativeCommand):
         """
         if self._places.prompt is Prompt.SHELL_OF_UP:
             return ()
+
         omitted = {survivor, *self._surveyed.left}
-        others = [server for server in self._expected if server[0] not in omitted]
+        others = [(name, address) for name, address in self._expected if name not in omitted]
         answers = self._ask(others)
-        silent = {*dict(others), *self._gone} - answers.keys() - omitted
+        known = {name for name, _ in others} | self._gone
+        silent = known - answers.keys() - omitted
+
         warnings = self._stay_off(sorted(silent))
         if answers or not others:
             return warnings
-        return (*warnings, str(advice.RECOVERED_ALONE.found(servers=dict(others), leader=survivor)))
+        alone = advice.RECOVERED_ALONE.found(servers=dict(others), leader=survivor)
+        return (*warnings, str(alone))
 
     def _has_adopted(self, content: MarkerContent, member: Member) -> bool:
         """Whether any server reports the new recovery epoch, which proves that the surviving
@@ -350,9 +357,11 @@ class _Recovery(AdministrativeCommand):
         answer = self._ask([(member.name, member.address)]).get(member.name)
         if answer is not None and answer.cluster == content.cluster:
             return True
+
         others = self._ask([one for one in self._expected if one[0] != member.name])
         if any(other.cluster == content.cluster for other in others.values()):
             return True
+
         if answer is not None and answer.instance_id != member.instance_id:
             epoch = content.cluster.epoch
             raise self._refusal(advice.SURVIVOR_LOST, survivor=member.name, epoch=epoch)

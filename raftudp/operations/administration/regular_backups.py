@@ -24,8 +24,10 @@ def update_report(
     key = report_key(is_offsite=is_offsite)
     item = client.get(key)
     now_s = int(time.time())
-    found = decode_backups([item.value] if item else [], now_s)
+    values = [item.value] if item else []
+    found = decode_backups(values, now_s)
     report = found[0] if found else BackupReport(is_offsite)
+
     report = report._replace(overdue_s=int(overdue_s or report.overdue_s), **changes)
     # With a time to live, the key is not restored into another cluster.
     client.put(key, report.encode(now_s), ttl=TTL_MS_MAXIMUM / 1000)

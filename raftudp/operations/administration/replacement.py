@@ -91,7 +91,8 @@ class PresentData:
         """Check that the present data can be saved, before the administrator is asked to
         confirm.
         """
-        if isinstance(place := self._place, Path):
+        place = self._place
+        if isinstance(place, Path):
             with self._saving():
                 if not place.exists():
                     NewFile(place).abandon()
@@ -103,8 +104,10 @@ class PresentData:
         accepted if it contains all of that data, and is never overwritten.
         """
         show = partial(self._settings.show_work, "saving the present data")
+        place = self._place
+
         with self._saving():
-            if isinstance(place := self._place, StandardOutput):
+            if isinstance(place, StandardOutput):
                 self._fetch()  # a pipe can't begin again after a change of leader
                 with discarding_at_interrupt():
                     for offset in range(0, self._copy.size_bytes, _PIECE_BYTES):

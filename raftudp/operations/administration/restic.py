@@ -16,7 +16,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from hashlib import file_digest
 from pathlib import Path
-from typing import BinaryIO, Final, NamedTuple
+from typing import Any, BinaryIO, Final, NamedTuple
 
 from raftudp.errors import BackupError
 
@@ -90,17 +90,17 @@ def backups(timeout_s: float) -> list[UploadedBackup]:
         advice="Check the address, the password, the credentials and the network."
         " A new repository needs `restic init` first. `restic check` finds damaged files.",
     )
-    return sorted(
-        (
-            UploadedBackup(
-                datetime.fromisoformat(one["time"]),
-                one["short_id"],
-                one.get("hostname", ""),
-                "keys=0" in one["tags"],
-            )
-            for one in json.loads(output) or ()
-        ),
-        reverse=True,
+
+    snapshots = json.loads(output) or ()
+    return sorted(map(_uploaded_backup, snapshots), reverse=True)
+
+
+def _uploaded_backup(snapshot: Mapping[str, Any]) -> UploadedBackup:
+    return UploadedBackup(
+        made_at=datetime.fromisoformat(snapshot["time"]),
+        short_id=snapshot["short_id"],
+        cluster_id=snapshot.get("hostname", ""),
+        is_empty="keys=0" in snapshot["tags"],
     )
 
 
@@ -241,7 +241,8 @@ def _run(
         what = "has skipped files"
         errors = done.stderr
 
-    text = "\n".join(map(_plain_text, (errors or b"").decode(errors="replace").splitlines()))
+    error_output = (errors or b"").decode(errors="replace")
+    text = "\n".join(map(_plain_text, error_output.splitlines()))
     lines = _STACK_FRAME.sub("", text).splitlines()[-_ERROR_LINES:]
     message = "\n".join([f"`restic {words[0]}` {what}.", *lines, advice])
     raise BackupError(_without_password(message).strip())

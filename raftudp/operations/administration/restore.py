@@ -181,7 +181,8 @@ def restore(
         try:
             settings.show_work("checking the backup", None)
             backup = stack.enter_context(open_backup(path))
-            if (etcd := backup.facts.etcd) is not None and etcd.refusal is not None:
+            etcd = backup.facts.etcd
+            if etcd is not None and etcd.refusal is not None:
                 raise BackupError(etcd.refusal)
             warnings = etcd.warnings if etcd else backup.facts.data_warnings
             for warning in warnings:
@@ -207,9 +208,8 @@ def restore(
                     " To replace that data, leave out --after-total-loss."
                 )
             if not created.is_new:
-                _ClusterCheck(expected, marker, AdminSteps(client), settings).require(
-                    created.cluster
-                )
+                cluster_check = _ClusterCheck(expected, marker, AdminSteps(client), settings)
+                cluster_check.require(created.cluster)
         except KeyboardInterrupt:
             raise BackupError(f"Interrupted. No key was changed. {advice.RUN_AGAIN}") from None
 
@@ -328,8 +328,10 @@ def _with_pending_options(own: RestoreOptions, client: Client, timeout_s: float)
 
 def _new_id(options: RestoreOptions, settings: CommandSettings) -> int:
     bits = sum(bit for name, bit in _INCLUDED.items() if name in options.included)
-    bits += _DEFAULT_LEASES if options.lease_mode is LeaseMode.UNEXPIRED else 0
-    bits += 0 if options.kept_prefixes else _WITHOUT_KEEP
+    if options.lease_mode is LeaseMode.UNEXPIRED:
+        bits += _DEFAULT_LEASES
+    if not options.kept_prefixes:
+        bits += _WITHOUT_KEEP
     return bits + 1 + int.from_bytes(settings.random_bytes(_ID_BYTES))
 
 
@@ -338,12 +340,15 @@ def _options_of(pending: RestoreAnswer) -> RestoreOptions:
     its kept prefixes become values of --keep, including those added for known programs such as
     Patroni.
     """
-    return RestoreOptions(
-        pending.keys_only,
-        None if pending.restore_id & _DEFAULT_LEASES else LeaseMode[LeaseRule(pending.leases).name],
-        () if pending.restore_id & _WITHOUT_KEEP else pending.prefixes,
-        included=tuple(name for name, bit in _INCLUDED.items() if pending.restore_id & bit),
-    )
+    bits = pending.restore_id
+    leases = None
+    if not bits & _DEFAULT_LEASES:
+        rule = LeaseRule(pending.leases)
+        leases = LeaseMode[rule.name]
+
+    kept_prefixes = () if bits & _WITHOUT_KEEP else pending.prefixes
+    included = tuple(name for name, bit in _INCLUDED.items() if bits & bit)
+    return RestoreOptions(pending.keys_only, leases, kept_prefixes, included=included)
 
 
 def _require_able_servers(
@@ -361,7 +366,8 @@ def _require_able_servers(
 
     measured = {name: measurements_of(answer) for name, answer in answers.items()}
     level = max((one.level or 0 for one in measured.values()), default=0)
-    old = Names(name for name, one in measured.items() if one.is_outdated(max(level, FLOOR)))
+    needed_level = max(level, FLOOR)
+    old = Names(name for name, one in measured.items() if one.is_outdated(needed_level))
 
     if old and level >= FLOOR:
         warn(
@@ -377,12 +383,14 @@ def _require_able_servers(
         )
 
     # The keys of the system may be above the limit of a full store. etcd has none.
-    needed_bytes = facts.memory_bytes - (0 if facts.etcd else SYSTEM_RESERVE_BYTES)
-    limits = [
-        f"the data limit of {name} is {size_text(use.data_bytes_maximum)}"
-        for name, answer in answers.items()
-        if (use := data_use(answer)) is not None and needed_bytes > use.data_bytes_maximum
-    ]
+    reserve_bytes = 0 if facts.etcd else SYSTEM_RESERVE_BYTES
+    needed_bytes = facts.memory_bytes - reserve_bytes
+
+    limits = []
+    for name, answer in answers.items():
+        use = data_use(answer)
+        if use is not None and needed_bytes > use.data_bytes_maximum:
+            limits.append(f"the data limit of {name} is {size_text(use.data_bytes_maximum)}")
     if limits:
         etcd = facts.etcd
         largest = f" The largest keys are {', '.join(etcd.largest_keys)}." if etcd else ""
@@ -482,6 +490,7 @@ class _Run:
                     )
                 else:
                     self._look_for_interrupted()
+
                 if not self._do_steps():
                     for line in self._steps.plan.without_change:
                         self._settings.progress(line)
@@ -627,6 +636,7 @@ class _Run:
 
     def _begin(self, begin: BeginRestore) -> Outcome:
         self._lock.confirm()
+
         try:
             timeout_s = min(self._settings.timeout_s, BEGIN_TIMEOUT_S)
             return self._requests.execute(begin, timeout=timeout_s).outcome
@@ -650,11 +660,13 @@ class _Run:
         settings = self._settings
         sent_bytes = 0
         all_bytes = max(1, self._backup.facts.memory_bytes)
+
         settings.show_work("restoring", 0.0)
         for block, result in self._requests.send_blocks(blocks, timeout=settings.timeout_s):
             if result.outcome is not Outcome.DONE:
                 return result.outcome
             sent_bytes += memory_of(block)
             self._show_work("restoring", min(1.0, sent_bytes / all_bytes))
+
         settings.show_work("switching to the restored data", None)
         return Outcome.DONE

@@ -71,6 +71,7 @@ class RestoreLock:
         timeout_s = self._settings.timeout_s
         self._acquire()
         threading.Thread(target=self._release_if_blocked, daemon=True).start()
+
         own = self._settings.random_bytes(IDENTIFIER_BYTES)
         try:
             self._client.put(LATEST_COMMAND, own, ttl=_RECORD_TTL_S, timeout=timeout_s)
@@ -123,7 +124,8 @@ class RestoreLock:
 
     def _require_latest(self) -> None:
         latest = self._client.get(LATEST_COMMAND, timeout=self._settings.timeout_s)
-        if (None if latest is None else latest.value) != self._id:
+        latest_id = None if latest is None else latest.value
+        if latest_id != self._id:
             raise Superseded
 
     def _acquire(self) -> None:
@@ -131,6 +133,7 @@ class RestoreLock:
         with suppress(LockHeld):
             self._enter(self._settings.timeout_s, wait=False)
             return
+
         self._settings.progress("waiting for the lock of an earlier restore")
         try:
             self._enter(LOCK_WAIT_S, wait=True)

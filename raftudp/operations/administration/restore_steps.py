@@ -157,10 +157,16 @@ class RestoreSteps:
         """
         if is_pending:
             self.stage = RestoreStage.READ_ONLY
-        if not (is_new and (yield from self._begin(expects_empty=True))):
+
+        has_begun = False
+        if is_new:
+            has_begun = yield from self._begin(expects_empty=True)
+        if not has_begun:
             present = yield FetchPresent()
-            if not (yield from self._begin_if_empty(present)):
+            has_begun = yield from self._begin_if_empty(present)
+            if not has_begun:
                 return (yield from self._replace(present))
+
         yield ShowPreview(self.plan.preview)
         yield from self._load()
         return True
@@ -295,6 +301,7 @@ class RestoreSteps:
         if outcome is Outcome.DONE:
             self.stage = RestoreStage.CLOSED if expects_empty else RestoreStage.READ_ONLY
             return True
+
         self.stage = before
         if outcome is Outcome.WRONG_MACHINE:
             if before is RestoreStage.UNCHANGED:
@@ -304,7 +311,9 @@ class RestoreSteps:
 
     def _load(self) -> Procedure[None]:
         """Send the backup's blocks, and then make the cluster switch to the restored data."""
-        self._require_done((yield SendBlocks(self._blocks())))
+        blocks_outcome = yield SendBlocks(self._blocks())
+        self._require_done(blocks_outcome)
+
         facts = self._backup.facts
         restore_id = self._command.restore_id
         before = self.stage
@@ -314,6 +323,7 @@ class RestoreSteps:
         except NotDone:
             self.stage = before
             raise
+
         self.stage = RestoreStage.RESTORED if outcome is Outcome.DONE else before
         self._require_done(outcome)
 

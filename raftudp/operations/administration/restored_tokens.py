@@ -60,8 +60,9 @@ class TokenChanges:
 
     def lines(self, *, is_in_use: bool) -> list[str]:
         """The preview's lines about tokens. `is_in_use`: the cluster has keys."""
+        result_of_adding = "can sign in again" if is_in_use else None
         kinds = (
-            ("add", self.added, "can sign in again" if is_in_use else None),
+            ("add", self.added, result_of_adding),
             ("change", self.changed, "gets its earlier password and rights"),
             ("delete", self.deleted, "can't sign in any more"),
         )
@@ -79,8 +80,11 @@ class TokenChanges:
 
 def names_in(keys: Sequence[bytes], prefix: bytes) -> str:
     """List the first keys without their prefix, and count the rest, for a message."""
-    names = ", ".join(shown_key(key.removeprefix(prefix)) for key in keys[:GROUPS_SHOWN])
-    return f"{names}, and {len(keys) - GROUPS_SHOWN} more" if len(keys) > GROUPS_SHOWN else names
+    first_names = [key.removeprefix(prefix) for key in keys[:GROUPS_SHOWN]]
+    text = ", ".join(map(shown_key, first_names))
+    if len(keys) > GROUPS_SHOWN:
+        text += f", and {len(keys) - GROUPS_SHOWN} more"
+    return text
 
 
 def with_kept_tokens(
@@ -98,6 +102,7 @@ def with_kept_tokens(
         end = bisect_left(keys, _END)
         if start:
             yield RecordsSlice(keys[:start], records[:start])
+
         saved = zip(keys[start:end], records[start:end], strict=True)
         tokens.update((key, record) for key, record in saved if not key.startswith(prefixes))
         if end < len(keys):

@@ -37,7 +37,8 @@ class UnusedPrefixes:
             # keys.
             for variant in (prefix, b"/" + prefix, prefix.lstrip(b"/")):
                 at = bisect_left(keys, variant)
-                candidates.update(_cut_like(prefix, key) for key in keys[max(0, at - 1) : at + 1])
+                neighbours = keys[max(0, at - 1) : at + 1]
+                candidates.update(_cut_like(prefix, key) for key in neighbours)
 
             at = 0
             for _ in range(min(_CANDIDATES_PER_SECTION, CANDIDATES_MAXIMUM - len(candidates))):
@@ -52,7 +53,7 @@ class UnusedPrefixes:
         for prefix, candidates in self._candidates.items():
             shown = shown_key(prefix)
             others = list(map(shown_key, candidates))
-            similar = get_close_matches(shown, others, 1, _SIMILARITY_MINIMUM)
+            similar = get_close_matches(shown, others, n=1, cutoff=_SIMILARITY_MINIMUM)
             hint = f" Did you mean {similar[0]}?" if similar else ""
             lines.append(
                 f"Warning: --keep {shown} matches no key of the cluster or the backup.{hint}"
@@ -65,4 +66,5 @@ def _cut_like(prefix: bytes, key: bytes) -> bytes:
     parts = 1 + prefix.strip(b"/").count(b"/")
     if key.startswith(b"/"):
         parts += 1
-    return key.removesuffix(b"".join(key.split(b"/", parts)[parts:]))
+    rest = key.split(b"/", parts)[parts:]
+    return key.removesuffix(b"".join(rest))

@@ -89,9 +89,8 @@ class Latencies:
                 last -= 1
 
         ends: Sequence[int | None] = (*EDGES_US[1:], None)
-        bars = [
-            Bar(EDGES_US[place], ends[place], counts[place]) for place in range(first, last + 1)
-        ]
+        shown = range(first, last + 1)
+        bars = [Bar(EDGES_US[place], ends[place], counts[place]) for place in shown]
         if used[0] < first:
             bars[0] = bars[0]._replace(from_us=0)
         if used[-1] > last:

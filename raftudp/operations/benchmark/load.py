@@ -137,7 +137,7 @@ class LoadGenerator:
 
         self._under_way = 0
         self._operations: Iterator[LoadOperation] = iter(())
-        self._level = Level(clients, 0)
+        self._level = Level(clients, outstanding=0)
         self._is_over = True
         """Whether the measurement has ended, because its time is over or its operations are used
         up. Pending operations are then completed, but no new ones are started.
@@ -196,7 +196,8 @@ class LoadGenerator:
             client.failed = 0
             self._turn(client, client.link.receive())
 
-        timeout = SWEEP_US / (1e6 if IS_LINUX else 1e3)  # `poll` takes milliseconds
+        timeout_unit_us = 1e6 if IS_LINUX else 1e3  # `epoll` takes seconds, `poll` milliseconds
+        timeout = SWEEP_US / timeout_unit_us
         while self._under_way or not self._is_over:
             for descriptor, _ in self._poll.poll(timeout):
                 client = self._by_descriptor[descriptor]
@@ -226,7 +227,8 @@ class LoadGenerator:
         for first in range(0, total, OPENED_AT_A_TIME):
             opened = slice(first, min(first + OPENED_AT_A_TIME, total))
             level = Level(total, opened.stop - opened.start)
-            self.run(islice(operations, level.outstanding), level, None, tick, opened)
+            one_for_each = islice(operations, level.outstanding)
+            self.run(one_for_each, level, seconds=None, tick=tick, among=opened)
             if level.writes.error is not None:
                 return level.writes.error
         return None
@@ -237,10 +239,12 @@ class LoadGenerator:
         """
         is_woken = self._is_woken
         self._is_woken = False
+
         for client in self._clients:
             if client.due_us == 0:
                 self._record(client, time_us)  # an operation can fail while it is sent
                 client.due_us = client.link.session.next_deadline()
+
             is_due = client.due_us is not None and client.due_us <= time_us
             if is_due or client.failed or is_woken:
                 client.idle += client.failed

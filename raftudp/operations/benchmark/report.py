@@ -36,13 +36,14 @@ def as_json(levels: Sequence[Level]) -> str:
 def _fields(level: Level, kind: str, tally: Tally) -> dict[str, object]:
     latencies = tally.latencies
     percentiles = {f"{name}_ms": _ms(latencies.percentile_us(share)) for name, share in PERCENTILES}
+    longest_ms = _ms(latencies.longest_us) if latencies.count else None
     return {
         "clients": level.clients,
         "outstanding": level.outstanding,
         "kind": kind,
         "rate_per_s": round(level.rate(tally), 1),
         **percentiles,
-        "max_ms": _ms(latencies.longest_us) if latencies.count else None,
+        "max_ms": longest_ms,
         "errors": tally.errors.total(),
     }
 
@@ -61,17 +62,23 @@ def print_table(levels: Sequence[Level], console: Console) -> None:
     for level, kind, tally in rows(levels):
         latencies = tally.latencies
         times = [latencies.percentile_us(share) for _, share in PERCENTILES]
-        times.append(latencies.longest_us if latencies.count else None)
+        longest_us = latencies.longest_us if latencies.count else None
+        times.append(longest_us)
+
         table.add_row(
             str(level.clients),
             str(level.outstanding),
             kind,
             f"{level.rate(tally):,.0f}",
-            *("-" if each is None else duration(each) for each in times),
+            *map(_time_cell, times),
             str(tally.errors.total()),
         )
 
     console.print(table)
+
+
+def _time_cell(time_us: int | None) -> str:
+    return "-" if time_us is None else duration(time_us)
 
 
 def print_level(level: Level, console: Console) -> None:
@@ -81,6 +88,7 @@ def print_level(level: Level, console: Console) -> None:
         console.print(f"{level.outstanding} outstanding: {rate}")
         for line in histogram(tally.latencies.bars()):
             console.print(line)
+
         for name, count in sorted(tally.errors.items()):
             console.print(f"  {count} failed: {name}")
         if tally.error is not None:
@@ -92,13 +100,17 @@ def histogram(bars: Sequence[Bar]) -> Iterator[str]:
     """One line for each bar. The longest bar has `BAR_COLUMNS` columns."""
     total = sum(bar.operations for bar in bars)
     most = max((bar.operations for bar in bars), default=0)
+
     for bar in bars:
         if bar.below_us is None:
             span = f"{duration(bar.from_us)} or longer"
         else:
             span = f"{duration(bar.from_us)} - {duration(bar.below_us)}"
+
         eighths = round(bar.operations / most * BAR_COLUMNS * 8)
-        full, part = divmod(max(eighths, 1 if bar.operations else 0), 8)
+        if bar.operations:
+            eighths = max(eighths, 1)
+        full, part = divmod(eighths, 8)
         line = "█" * full + EIGHTHS[part].strip()
         yield f"  {span:>19} {100 * bar.operations / total:6.2f}% {line}".rstrip()
 

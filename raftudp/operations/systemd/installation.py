@@ -6,6 +6,7 @@ import pwd
 import re
 import shlex
 import shutil
+import stat
 import subprocess
 import sys
 import sysconfig
@@ -174,20 +175,20 @@ def _chmod_command(closed: list[Path], needed: set[Path]) -> str:
     """The command that lets everybody read the `closed` paths. To stay short, it uses -R for each
     directory that has only `needed` files and compiled ones.
     """
-    trees = {
-        directory
-        for directory in filter(Path.is_dir, needed)
-        if all(path in needed or "__pycache__" in path.parts for path in directory.rglob("*"))
-    }
+    trees = {path for path in needed if path.is_dir() and _has_only_needed(path, needed)}
     # The outermost tree that contains a path stands for it.
     named = {min(trees.intersection(path.parents), default=path) for path in closed}
 
-    commands = [
-        shlex.join(["chmod", *options, "go+rX", *sorted(map(str, paths))])
-        for options, paths in (([], named - trees), (["-R"], named & trees))
-        if paths
-    ]
+    commands = []
+    for options, paths in (([], named - trees), (["-R"], named & trees)):
+        if paths:
+            names = sorted(map(str, paths))
+            commands.append(shlex.join(["chmod", *options, "go+rX", *names]))
     return " && ".join(commands)
+
+
+def _has_only_needed(directory: Path, needed: set[Path]) -> bool:
+    return all(path in needed or "__pycache__" in path.parts for path in directory.rglob("*"))
 
 
 def _services_have_access(path: Path, access: int) -> bool:
@@ -243,8 +244,10 @@ def write_files(root: Path, files: Mapping[str, MachineFile], group: int = -1) -
                 directory.mkdir()
                 directory.chmod(0o755)  # whatever the umask is: the services must get in
 
+        is_public = file.mode & stat.S_IROTH
+        file_group = -1 if is_public else group
         with whole_file(path) as aside:
-            os.fchown(aside.fileno(), -1, -1 if file.mode & 0o004 else group)
+            os.fchown(aside.fileno(), -1, file_group)
             os.fchmod(aside.fileno(), file.mode)
             aside.write(file.text.encode())
 
@@ -255,13 +258,16 @@ def start_services(wanted: MachineSettings, files: Mapping[str, MachineFile]) ->
     """
     services = [f"raftudp@{wanted.name}.service"]
     services += [GATEWAY_UNITS[name] for name, is_wanted in wanted.gateways.items() if is_wanted]
-    services += ["raftudp-backup.timer"] if wanted.has_backups else []
+    if wanted.has_backups:
+        services.append("raftudp-backup.timer")
+
     _run("systemctl", "daemon-reload")
     _run("systemctl", "enable", *services)
     # systemd refuses to start a service that has failed too often. It fails for one that it has
     # not loaded yet, which needs no reset.
     _run("systemctl", "reset-failed", *services, may_fail=True)
     _run("systemctl", "restart", *services)
+
     for unit in GATEWAY_UNITS.values():
         if f"{UNITS}/{unit}" in files and unit not in services:
             _run("systemctl", "try-restart", unit)

@@ -110,7 +110,10 @@ def machine_files(root: Path, wanted: MachineSettings) -> dict[str, MachineFile]
     _require_only_replica(root, wanted.name)
 
     servers = {"RAFTUDP_SERVERS": wanted.servers_text}
-    replica = {**servers, **({"RAFTUDP_HTTP": wanted.metrics} if wanted.metrics else {})}
+    replica = dict(servers)
+    if wanted.metrics:
+        replica["RAFTUDP_HTTP"] = wanted.metrics
+
     files = {KEY: MachineFile(_key(root, wanted), SECRET_MODE)}
     settings = {wanted.name: replica}
     units = ["raftudp@.service", "raftudp-retry@.service"]
@@ -193,7 +196,8 @@ def _key(root: Path, wanted: MachineSettings) -> str:
 
     texts = [text for text in (present, wanted.key) if text] or [new_key_text()]
     # Comparing the derived application keys ignores differences in how the files are written.
-    if len({KeyRing.parse(text).application_text() for text in texts}) > 1:
+    application_keys = {KeyRing.parse(text).application_text() for text in texts}
+    if len(application_keys) > 1:
         raise ConfigurationError(
             f"/{KEY} has another key than --key-file. To keep it, leave out --key-file. If it is"
             " not the key of this cluster, delete it first"
@@ -212,6 +216,7 @@ def _restic_settings(text: str) -> str:
             variables[found[1]] = found[2].strip("\"'")
         elif line and not line.startswith("#"):
             raise ConfigurationError(f"--restic: write line {number} of the file as NAME=VALUE")
+
     if missing := missing_settings(variables):
         raise ConfigurationError(f"--restic: add {' and '.join(missing)} to the file")
     return "".join(f"{line}\n" for line in lines)
@@ -237,7 +242,8 @@ def _with_listening_port(text: str, port: int) -> str:
     """Return the settings file `text` with the port of RAFTUDP_LISTEN set to `port`."""
     # The administrator may have chosen one address to listen on. It stays.
     chosen = listening_address(text)
-    address = HostPort(chosen.host if chosen else _EVERYWHERE, port)
+    host = chosen.host if chosen else _EVERYWHERE
+    address = HostPort(host, port)
     return _with_values(text, {"RAFTUDP_LISTEN": str(address)})
 
 
@@ -253,19 +259,25 @@ def _with_etcd_address(text: str, wanted: MachineSettings) -> str:
         ipaddress.ip_address(host)
     except ValueError:
         host = _EVERYWHERE
+
     port = ETCD_PORT
     if before := listening_address(text):
         port = before.port
         # If `setup` has written the host, the file's earlier list of servers has it too.
         if f"{wanted.name}={before}".removesuffix(str(port)) not in text:
             host = before.host
-    return _with_values(text, {"RAFTUDP_LISTEN": str(HostPort(host, wanted.etcd_port or port))})
+
+    address = HostPort(host, wanted.etcd_port or port)
+    return _with_values(text, {"RAFTUDP_LISTEN": str(address)})
 
 
 def _with_values(text: str, values: Mapping[str, str]) -> str:
     """Return the settings file `text` with the variables in `values` set. Other lines are kept."""
-    kept = [line for line in text.splitlines() if line.partition("=")[0].strip() not in values]
-    lines = [*(f"{name}={value}" for name, value in values.items()), *kept]
+    lines = [f"{name}={value}" for name, value in values.items()]
+    for line in text.splitlines():
+        variable, _, _ = line.partition("=")
+        if variable.strip() not in values:
+            lines.append(line)
     return "".join(f"{line}\n" for line in lines)
 
 
@@ -274,9 +286,11 @@ def _is_free_for_command(path: Path) -> bool:
     wrapper script is.
     """
     # The program itself may be installed there.
-    return not path.is_symlink() and (
-        not path.exists() or path.read_bytes().startswith(_COMMAND_HEADER.encode())
-    )
+    if path.is_symlink():
+        return False
+    if not path.exists():
+        return True
+    return path.read_bytes().startswith(_COMMAND_HEADER.encode())
 
 
 def _command(program: str, wanted: MachineSettings) -> str:

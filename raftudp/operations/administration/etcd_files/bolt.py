@@ -120,15 +120,16 @@ class BoltFile:
         """The elements of a bucket in order."""
         if (bucket := self.bucket(name)) is None:
             return iter(())
+
         _, value, offset = bucket
         if len(value) >= _BUCKET.size:
             (root,) = _BUCKET.unpack_from(value)
-            walk = _Walk(self, self._meta, 0)
+            walk = _Walk(self, self._meta, flags=0)
             inline = value[_BUCKET.size :]
             if root:
                 return walk.leaves(root)
             if len(inline) >= _PAGE.size:
-                return walk.elements(inline, offset + _BUCKET.size, len(inline), 0)
+                return walk.elements(inline, offset + _BUCKET.size, len(inline), depth=0)
         raise DecodeError(f"the bucket at byte {offset} is too short")
 
 
@@ -150,11 +151,13 @@ class _Walk:
         _, page_bytes, _, pages = self._meta
         if not 2 <= page < pages:
             raise DecodeError(f"it refers to page {page}, which does not exist")
+
         start = page * page_bytes
         data = self._read(start, page_bytes)
         own_id, _, _, further = _PAGE.unpack_from(data)
         if own_id != page or page + further >= pages:
             raise DecodeError(f"page {page} has a wrong header")
+
         self._pages_left -= 1 + further
         if self._pages_left < 0 or depth > _DEPTH_MAXIMUM:
             raise DecodeError(f"its pages form a loop at page {page}")
@@ -174,7 +177,8 @@ class _Walk:
 
         is_leaf = kind == _LEAF
         read_bytes = len(data)
-        table = data[at:free] if free <= read_bytes else self._read(start + at, free - at)
+        table_bytes = free - at
+        table = data[at:free] if free <= read_bytes else self._read(start + at, table_bytes)
         layout = _LEAF_ELEMENT if is_leaf else _BRANCH_ELEMENT
         for fields in layout.iter_unpack(table):
             flags, distance, key_bytes, value_bytes = fields if is_leaf else (0, *fields[:2], 0)

@@ -73,7 +73,8 @@ def _usual_change(record: bytes) -> Fields | None:
     created, modified, version, value_bytes = numbers.groups()
     value_at = numbers.end()
     lease = 0
-    if (value_end := value_at + _number(value_bytes)) != len(record):
+    value_end = value_at + _number(value_bytes)
+    if value_end != len(record):
         if (rest := _AFTER_VALUE.fullmatch(record[value_end:])) is None:
             return None
         lease = _number(rest[1])
@@ -104,7 +105,8 @@ def lease_from(name: bytes, record: bytes) -> tuple[int, int]:
 
 def alarm_from(name: bytes) -> str:
     """etcd's name for the type of an alarm. The whole record of an alarm is in its key, `name`."""
-    return _ALARMS.get(_fields(name, [0, 0])[1], "unknown")
+    _member, alarm = _fields(name, [0, 0])
+    return _ALARMS.get(alarm, "unknown")
 
 
 def _fields(record: bytes, absent: Fields) -> Fields:
@@ -124,7 +126,9 @@ def _fields(record: bytes, absent: Fields) -> Fields:
             at += 2
             if number >= 0x80:
                 number, at = _varint(record, at - 1)
-            if field <= last or kind != (_NUMBER if absent[field - 1] == 0 else _BYTES):
+
+            expected_kind = _NUMBER if absent[field - 1] == 0 else _BYTES
+            if field <= last or kind != expected_kind:
                 raise DecodeError("a field is repeated, or has a wrong type")
 
             last = field
@@ -132,7 +136,8 @@ def _fields(record: bytes, absent: Fields) -> Fields:
                 fields[field - 1] = record[at : at + number]
                 at += number
             else:
-                fields[field - 1] = number - 2**64 if number >= 2**63 else number
+                signed_number = number - 2**64 if number >= 2**63 else number
+                fields[field - 1] = signed_number
     except IndexError:
         raise DecodeError("a field is unknown or incomplete") from None
 

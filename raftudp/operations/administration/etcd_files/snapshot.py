@@ -185,6 +185,7 @@ class EtcdSnapshot:
                 rows = []
                 size_bytes = row_bytes
             rows.append(row)
+
         if rows:
             yield self._slice_of(rows)
 
@@ -216,12 +217,13 @@ class EtcdSnapshot:
         checksum.
         """
         bolt = self._bolt
-        digest = sha256()
         rest_bytes = bolt.size_bytes % SECTOR_BYTES
         if not rest_bytes:
             return False
         if rest_bytes != DIGEST_BYTES:
             raise DecodeError("it ends neither with a whole page nor with a checksum")
+
+        digest = sha256()
         end = bolt.size_bytes - DIGEST_BYTES
         for offset in range(0, end, BACKUP_BLOCK_BYTES):
             digest.update(bolt.read(offset, min(BACKUP_BLOCK_BYTES, end - offset)))
@@ -261,8 +263,10 @@ class EtcdSnapshot:
         """
         deleted = sorted(key for key, row in latest.items() if row is None)
         self._index.executemany("DELETE FROM keys WHERE key = ?", zip(deleted))
+
         rows = sorted(filter(None, latest.values()), key=itemgetter(0))
         replace_rows(self._index, "keys", rows)
+
         for some in batched(rows, _KEYS_AT_A_TIME, strict=False):
             keys = [row[0] for row in some]
             signs = [(keys[at],) for at in possible_signs(keys)]
@@ -284,14 +288,14 @@ class EtcdSnapshot:
         totals = "SELECT count(*), total(length(key) + value_bytes) FROM keys"
         keys, data_bytes = self._index.execute(totals).fetchone()
         (leases,) = self._index.execute("SELECT count(*) FROM leases").fetchone()
-        largest = "SELECT key FROM keys ORDER BY value_bytes DESC LIMIT ?"
         alarms = {records.alarm_from(name) for name, _, _ in self._bolt.items(b"alarm")}
+        largest = "SELECT key FROM keys ORDER BY value_bytes DESC LIMIT ?"
+        largest_rows = self._index.execute(largest, (_LARGEST_KEYS,))
+        largest_keys = [shown_key(key) for (key,) in largest_rows]
 
         etcd = EtcdFacts(
             has_checksum=has_checksum,
-            largest_keys=[
-                shown_key(key) for (key,) in self._index.execute(largest, (_LARGEST_KEYS,))
-            ],
+            largest_keys=largest_keys,
             keys_with_lease=self._count("lease"),
             keys_with_missing_lease=self._keys_with_missing_lease,
             earlier_changes=changes - keys,
@@ -349,11 +353,13 @@ class EtcdSnapshot:
         lines = []
         for text, condition in _REFUSED:
             if count := self._count(condition):
-                names = list(map(shown_key, islice(self._keys_where(condition), NAMES_MAXIMUM)))
+                examples = list(islice(self._keys_where(condition), NAMES_MAXIMUM))
+                names = [shown_key(key) for key in examples]
                 if count > NAMES_MAXIMUM:
                     names.append("...")
                 noun = "keys" if count > 1 else "key"
                 lines.append(f"- {count} {noun} {text}: {', '.join(names)}")
+
         if not lines:
             return None
         first = f"{self} can't be restored, because raftudp can't store these keys:"
