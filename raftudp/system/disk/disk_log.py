@@ -120,7 +120,8 @@ class DiskLog:
         # A process that was killed has not closed its segment.
         self._mark_changed(segment_name(max(self._last_index_before)))
 
-        self.write_again(snapshots[-1] if snapshots else 0, entries)
+        snapshot_end = snapshots[-1] if snapshots else 0
+        self.write_again(snapshot_end, entries)
         self._drop_old()
 
     def set_aside(self) -> None:
@@ -154,6 +155,7 @@ class DiskLog:
         size_bytes = 0
         level = 0
         has_epoch = False
+
         for writing in writings:
             assert writing.installed is None or writing is writings[0]
             records += writing.records
@@ -392,10 +394,13 @@ def set_aside(files: Files, names: Sequence[str]) -> str | None:
     """Move files into a new folder. If there are too many such folders, the oldest is deleted."""
     if not names:
         return None
+
     folder = next_folder(files)
     folders = set_aside_folders(files)
-    for old in folders[: max(0, len(folders) - SET_ASIDE_MAXIMUM + 1)]:
+    surplus = max(0, len(folders) - SET_ASIDE_MAXIMUM + 1)
+    for old in folders[:surplus]:
         files.remove_folder(old)
+
     files.make_folder(folder)
     for name in names:
         files.move(name, folder)
@@ -412,8 +417,8 @@ def next_folder(files: Files) -> str:
 
 def set_aside_folders(files: Files) -> list[str]:
     """The folders with files that were set aside, oldest first."""
-    return sorted(
-        folder
-        for folder in files.folders()
-        if folder.startswith(SET_ASIDE) and folder.removeprefix(SET_ASIDE).isdecimal()
-    )
+    return sorted(filter(_is_set_aside_folder, files.folders()))
+
+
+def _is_set_aside_folder(name: str) -> bool:
+    return name.startswith(SET_ASIDE) and name.removeprefix(SET_ASIDE).isdecimal()

@@ -119,6 +119,7 @@ def make_directory(path: Path) -> None:
             path.mkdir(mode=0o700, exist_ok=True)
         except FileExistsError:
             raise _in_the_way(path) from None
+
     try:
         sync(path.absolute().parent)
     except PermissionError:

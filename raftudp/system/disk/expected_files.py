@@ -68,7 +68,9 @@ class ExpectedFiles:
         offset, data = sample.part
         try:
             with closing(self._files.open(name)) as file:
-                return file.size() != sample.size_bytes or file.read(offset, len(data)) != data
+                if file.size() != sample.size_bytes:
+                    return True
+                return file.read(offset, len(data)) != data
         except FileNotFoundError:
             return True
         except OSError:

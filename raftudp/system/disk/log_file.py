@@ -48,7 +48,8 @@ def segment_number(name: str) -> int | None:
 
 def segment_numbers(files: Files) -> list[int]:
     """The numbers of the segments in a directory, in ascending order."""
-    return sorted(number for name in files.names() if (number := segment_number(name)))
+    numbers = map(segment_number, files.names())
+    return sorted(filter(None, numbers))
 
 
 # ---- writing
@@ -89,6 +90,7 @@ class Segment:
         self._file.sync()
         if not self._file.is_linked():
             raise FileNotFoundError(2, "the log was deleted while it was in use")
+
         self.place = place
         self._sector += len(data) // SECTOR_BYTES
         self._batches += 1
@@ -120,9 +122,11 @@ def make_segment(files: Files, header: Header, name: str, *, for_large_batches: 
     if not (for_large_batches and file.reserve(size)):
         for offset in range(0, size, len(_ZEROS)):
             file.write(offset, _ZEROS[: size - offset])
+
     batch, _ = frame([header_record(header)], _ORIGIN)
     data = to_sectors(batch)
     assert len(data) == SECTOR_BYTES, "a header fits one sector"
+
     file.write(0, data)
     file.sync()
     return Segment(file, header, data)
@@ -146,7 +150,8 @@ def read_header(file: File, number: int) -> Header:
     """The header of segment `number`. Raises DamageError if the file does not start with it."""
     data = file.read(0, SECTOR_BYTES)
     name = segment_name(number)
-    if len(data) < SECTOR_BYTES or not (sectors := Sectors(data)).begins(0):
+    sectors = Sectors(data) if len(data) >= SECTOR_BYTES else None
+    if sectors is None or not sectors.begins(0):
         raise DamageError(f"{name} has no header")
 
     batch, _ = sectors.batch_at(0)
@@ -175,13 +180,16 @@ def read_segment(file: File, number: int, until: RecordBoundary | None) -> Segme
     missing.
     """
     header = read_header(file, number)
-    reader = _Reader(Sectors(file.read(0, header.size_bytes)), number, header.before)
+    sectors = Sectors(file.read(0, header.size_bytes))
+    reader = _Reader(sectors, number, header.before)
+
     records = []
     if reader.place != until:
         for record in reader.records():
             records.append(record)
             if reader.place == until:
                 break
+
     if until is not None and reader.place != until:
         raise DamageError(f"{segment_name(number)} ends before segment {number + 1} begins")
     return SegmentContent(header, records, reader.place, reader.is_torn)
@@ -189,7 +197,8 @@ def read_segment(file: File, number: int, until: RecordBoundary | None) -> Segme
 
 def read_end(file: File, header: Header) -> RecordBoundary:
     """Where the valid records of a segment end. The segment may be damaged, or still be written."""
-    reader = _Reader(Sectors(file.read(0, header.size_bytes)), header.number, header.before)
+    sectors = Sectors(file.read(0, header.size_bytes))
+    reader = _Reader(sectors, header.number, header.before)
     with suppress(DamageError):
         for _ in reader.records():
             pass
@@ -226,6 +235,7 @@ class _Reader:
                 except BadRecord as bad:
                     self._check_bad_record(sector, offset, bad.needed)
                     return
+
                 self.place = place
                 offset = next_offset
                 if record.type is RecordType.HEADER:

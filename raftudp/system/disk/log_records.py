@@ -137,11 +137,13 @@ def frame(records: Sequence[Record], place: RecordBoundary) -> tuple[bytes, Reco
     """Encode records that start at `place`. Returns the bytes and the position after them."""
     sequence, checksum = place
     pieces: list[bytes] = []
+
     for kind, payload in records:
         assert len(payload) <= DISK_RECORD_BYTES_MAXIMUM
         fields = _FIELDS.pack(len(payload), kind, sequence)
         head_check = zlib.crc32(fields, checksum)
         checksum = zlib.crc32(payload, head_check)
+
         pieces += (fields, _CHECKS.pack(head_check, checksum), payload)
         sequence += 1
     return b"".join(pieces), make(RecordBoundary, (sequence, checksum))
@@ -224,14 +226,16 @@ def writing_of(outputs: Outputs, identity: ServerId) -> Writing:
         others = [data for _, _, data in outputs.entries if not isinstance(data, bytes)]
         if others:
             names = names or any_names(outputs.entries, identity)
-            level = max([level, *(data for data in others if isinstance(data, int))])
+            levels = [data for data in others if isinstance(data, int)]
+            level = max([level, *levels])
 
+    installed_index = None if installed is None else installed.index
     return Writing(
         records,
         outputs.joined_cluster,
         outputs.hard_state,
         last_index,
-        None if installed is None else installed.index,
+        installed_index,
         names,
         level,
     )
@@ -240,12 +244,14 @@ def writing_of(outputs: Outputs, identity: ServerId) -> Writing:
 def entry_records(first: Index, entries: Sequence[Entry]) -> list[Record]:
     """Encode entries that start at an index, in as many records as necessary."""
     ends = [0, *accumulate(entry_sizes(entries))]
+
     records = []
     begin = 0
     while begin < len(entries):
         fitting = bisect_right(ends, ends[begin] + _ENTRIES_BYTES_MAXIMUM) - 1
         end = min(fitting, begin + DISK_ENTRIES_PER_RECORD)
         assert end > begin, "every entry fits a record"
+
         plain = list(map(tuple, entries[begin:end]))  # cbor2 needs longer for named tuples
         payload = cbor.encode([first + begin, plain])
         records.append(make(Record, (RecordType.ENTRIES, payload)))
@@ -320,7 +326,9 @@ def entries_record_from(payload: bytes) -> tuple[Index, tuple[Entry, ...]]:
 
 def _hard_state_from(value: object) -> HardState:
     term, voted_for = array(value, 2)
-    return HardState(integer(term), None if voted_for is None else server_id_from(voted_for))
+    current_term = integer(term)
+    candidate = None if voted_for is None else server_id_from(voted_for)
+    return HardState(current_term, candidate)
 
 
 def _identity_from(value: object) -> ServerId:

@@ -33,8 +33,10 @@ class ProcessPauses:
 
     def running_us(self, from_us: int, to_us: int) -> int:
         """For how long the process ran between these two times."""
-        pauses = self._pauses(monotonic_us())
-        paused_us = sum(max(0, min(end, to_us) - max(start, from_us)) for start, end in pauses)
+        paused_us = 0
+        for start_us, end_us in self._pauses(monotonic_us()):
+            overlap_us = min(end_us, to_us) - max(start_us, from_us)
+            paused_us += max(0, overlap_us)
         return max(0, to_us - from_us - paused_us)
 
     def close(self) -> None:

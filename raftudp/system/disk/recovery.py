@@ -141,7 +141,8 @@ def unannounced_segments(files: Files, found: Manifest) -> list[str]:
         number = segment_number(name)
         if number is None or number <= found.newest_segment:
             continue
-        content = _read(files, number, None)
+
+        content = _read(files, number, until=None)
         if content.records and not content.header.has_first_batch:
             raise DamageError(f"{name} is newer than {manifest.NAME} says")
         names.append(name)
@@ -180,7 +181,8 @@ def _read_state(
     are rewritten to a new segment, to make sure that they are durable.
     """
     covered = read_covered(files, found.newest_segment)
-    snapshots = sorted(index for name in files.names() if (index := snapshot_index(name)))
+    indexes = map(snapshot_index, files.names())
+    snapshots = sorted(filter(None, indexes))
     useless: list[str] = []
 
     while True:
@@ -190,6 +192,7 @@ def _read_state(
             # The process ended before the log recorded that this snapshot is installed.
             files.remove(snapshot_name(snapshots.pop()))
             continue
+
         try:
             head, state_machine = _load(files, index, content, make_state_machine)
             break
@@ -298,7 +301,7 @@ def read_covered(files: Files, newest: int) -> dict[int, Index]:
     for header in headers:
         if header.identity != last.identity:
             raise DamageError(f"{segment_name(header.number)} belongs to another instance")
-        if header.cluster and last.cluster and header.cluster[0] != last.cluster[0]:
+        if header.cluster and last.cluster and header.cluster.cluster_id != last.cluster.cluster_id:
             raise DamageError(f"{segment_name(header.number)} belongs to another cluster")
     return {header.number: header.covered for header in headers if header.number >= first}
 

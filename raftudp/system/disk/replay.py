@@ -48,6 +48,7 @@ class Replay:
         """
         if base.index:
             self.state.finish_loading(base.index, base.level)
+
         log = Log()
         log.restore(base, self._entries)
         for skipped, decided_at in sorted(log.skips.items()):
@@ -55,6 +56,7 @@ class Replay:
                 self._apply(log, skipped - 1)
                 with self.state.skipping_next():
                     self._apply(log, decided_at)
+
         self._apply(log, log.last_index)
         return log.head_at(log.last_index)
 

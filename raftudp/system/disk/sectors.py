@@ -35,11 +35,15 @@ def to_sectors(batch: bytes) -> bytes:
     """Convert a batch to sectors. The rest of the last sector is filled with zeros."""
     if len(batch) <= ROOM:
         return _BEGINS + batch.ljust(ROOM, b"\0") + _BEGINS
+
     # The markers are between the pieces, so that Python takes no step for each sector.
     last_at = (len(batch) - 1) // ROOM * ROOM
-    pieces = list(chain.from_iterable(_PIECE.iter_unpack(memoryview(batch)[ROOM:last_at])))
+    middle = memoryview(batch)[ROOM:last_at]
+    pieces = list(chain.from_iterable(_PIECE.iter_unpack(middle)))
     pieces.append(batch[last_at:].ljust(ROOM, b"\0") + _CONTINUES)
-    pieces[0] = to_sectors(batch[:ROOM]) + _CONTINUES + pieces[0]
+
+    first_sector = to_sectors(batch[:ROOM])
+    pieces[0] = first_sector + _CONTINUES + pieces[0]
     return (2 * _CONTINUES).join(pieces)
 
 
@@ -70,7 +74,8 @@ class Sectors:
 
     def any_begins_after(self, number: int) -> bool:
         """Whether a batch seems to start in any later sector."""
-        return BEGINS in self._left[number + 1 :] or BEGINS in self._right[number + 1 :]
+        following = number + 1
+        return BEGINS in self._left[following:] or BEGINS in self._right[following:]
 
     def batch_at(self, number: int) -> tuple[bytes, int]:
         """Return the bytes of the batch that starts in sector `number`, and the number of the first
@@ -82,6 +87,7 @@ class Sectors:
         end = number + 1
         while end < count and left[end] == CONTINUES and right[end] == CONTINUES:
             end += 1
+
         batch = bytearray(self._data[number * SECTOR_BYTES : end * SECTOR_BYTES])
         del batch[SECTOR_BYTES - 1 :: SECTOR_BYTES]
         del batch[:: SECTOR_BYTES - 1]

@@ -82,6 +82,7 @@ def read_snapshot(files: Files, index: Index, take: Callable[[Slice], None]) -> 
     """Read a snapshot slice by slice. Raises DamageError if it is incomplete or damaged."""
     name = snapshot_name(index)
     decoder = SnapshotDecoder()
+
     file = files.open(name)
     offset = 0
     try:

@@ -257,11 +257,13 @@ class LogWorker(Worker):
                 job = self._jobs.get_nowait()
             except Empty:
                 break
+
             if job is None:
                 self._jobs.put(None)
                 break
             if not isinstance(job, Writing) or job.installed is not None:
                 return batch, job
+
             batch.append(job)
             size_bytes += job.size_bytes
         return batch, None
@@ -287,7 +289,8 @@ class SnapshotFileStream:
     def backlog_bytes(self) -> int:
         """Bytes that are not written yet."""
         writer = self._writer
-        return self._given_bytes - (0 if writer is None else writer.size_bytes)
+        written_bytes = 0 if writer is None else writer.size_bytes
+        return self._given_bytes - written_bytes
 
     def write(self, data: bytes) -> None:
         """Queue the next bytes of the snapshot for writing."""
@@ -440,10 +443,12 @@ class DiskWriter:
         # Reset the flag before reading `durable`. In the other order, a write that ended between
         # the two steps would not be counted, and would not wake the event loop either.
         self._writer.is_reported = False
-        if (failure := self._writer.failure or self._snapshots.failure) is not None:
+        failure = self._writer.failure or self._snapshots.failure
+        if failure is not None:
             if isinstance(failure, OSError):
                 raise self._error_of(failure) from failure
             raise failure
+
         durable = self._writer.durable
         news = durable - self._reported
         self._reported = durable

@@ -189,6 +189,7 @@ class KubernetesApi:
                 connected = connection.sock
                 for option in _KEEPALIVE_OPTIONS:
                     connected.setsockopt(*option)
+
                 connection.request(method, path, body, headers)
                 with connection.getresponse() as response:
                     yield connected, response
@@ -211,7 +212,9 @@ class KubernetesApi:
             blocks = pem.parse((self._service_account / "ca.crt").read_bytes(), ["CERTIFICATE"])
         except pem.PemError as error:
             raise KubernetesError(f"the service account's ca.crt can't be used ({error})") from None
-        context = ssl.create_default_context(cadata="".join(block.text() for block in blocks))
+
+        certificates = "".join(block.text() for block in blocks)
+        context = ssl.create_default_context(cadata=certificates)
         context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         return context
 
@@ -246,10 +249,12 @@ def _decoded(request: str, status: int, text: bytes) -> Object:
     """Decode the object in a response. Raises KubernetesError with the server's message."""
     if len(text) > KUBERNETES_ANSWER_BYTES_MAXIMUM:
         raise KubernetesError(f"{request}: the answer is too long")
+
     try:
         told = json.loads(text)
     except ValueError:
         told = None
+
     if not 200 <= status < 300:
         why = told.get("message") if isinstance(told, dict) else None
         raise KubernetesError(f"{request}: {status} {why or '(no reason given)'}", status)

@@ -17,4 +17,9 @@ def is_same_set(one: str, other: str) -> bool:
     """Whether two names are those of pods of one StatefulSet."""
     first = set_and_ordinal(one)
     second = set_and_ordinal(other)
-    return first is not None and second is not None and first[0] == second[0]
+    if first is None or second is None:
+        return False
+
+    first_set, _ = first
+    second_set, _ = second
+    return first_set == second_set

@@ -41,7 +41,8 @@ def is_unschedulable(pod: Object) -> bool:
 
 def has_failed(pod: Object) -> bool:
     """Whether the replica's container had a non-zero exit status when it last terminated."""
-    return any(_last_end(each).get("exitCode") for each in _replica(pod))
+    ends = map(_last_end, _replica(pod))
+    return any(end.get("exitCode") for end in ends)
 
 
 def started_ago_s(pod: Object, now_s: float) -> float | None:
@@ -50,7 +51,8 @@ def started_ago_s(pod: Object, now_s: float) -> float | None:
     """
     for each in _replica(pod):
         running = each.get("state", {}).get("running", {})
-        if time := running.get("startedAt") or _last_end(each).get("finishedAt"):
+        time = running.get("startedAt") or _last_end(each).get("finishedAt")
+        if time:
             return _ago_s(time, now_s)
     return None
 
@@ -152,12 +154,15 @@ def _last_error(end: Object) -> str | None:
 
 
 def _reason(told: Object) -> str:
-    message = " ".join(told.get("message", "").split()).removesuffix(".")
+    words = told.get("message", "").split()
+    message = " ".join(words).removesuffix(".")
     # Without the pod's own name, equal reports of several pods can be joined.
     message = re.sub(r" pod=\S+$", "", message)
     if len(message) > MESSAGE_MAXIMUM:
         message = "..." + message[-MESSAGE_MAXIMUM:]
-    return ": ".join(filter(None, (told.get("reason"), message))) or "no reason"
+
+    parts = [part for part in (told.get("reason"), message) if part]
+    return ": ".join(parts) or "no reason"
 
 
 def _ago_s(time: str, now_s: float) -> float:

@@ -69,13 +69,16 @@ def stuck_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> dict
     now_s = time.time()
     for name in names:
         place = set_and_ordinal(name)
-        stateful_set = None if place is None else read_stateful_set(api, namespace, place[0])
-        if place is None or stateful_set is None:
+        if place is None:
+            continue
+        set_name, ordinal = place
+        stateful_set = read_stateful_set(api, namespace, set_name)
+        if stateful_set is None:
             continue
 
         path = object_path("api/v1", namespace, "pods", name)
         if (pod := api.read(path)) is None:
-            if place[1] in _ordinals(stateful_set):
+            if ordinal in _ordinals(stateful_set):
                 stuck[name] = StuckPod("the StatefulSet has not created the pod")
         elif why := pod_status.quoted(pod, now_s):
             is_ending = "deletionTimestamp" in pod["metadata"]
@@ -128,11 +131,15 @@ def without_pods(api: KubernetesApi, namespace: str, names: Iterable[str]) -> li
     found = []
     for name in names:
         place = set_and_ordinal(name)
-        stateful_set = None if place is None else read_stateful_set(api, namespace, place[0])
-        if place is None or stateful_set is None:
+        if place is None:
             continue
+        set_name, ordinal = place
+        stateful_set = read_stateful_set(api, namespace, set_name)
+        if stateful_set is None:
+            continue
+
         ordinals = _ordinals(stateful_set)
-        is_beyond = not ordinals.start and place[1] not in ordinals
+        is_beyond = not ordinals.start and ordinal not in ordinals
         # A pod that is still ending may have data.
         if is_beyond and api.read(object_path("api/v1", namespace, "pods", name)) is None:
             found.append(name)

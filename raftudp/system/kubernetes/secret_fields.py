@@ -24,7 +24,9 @@ class SecretName(NamedTuple):
     def parse(cls, text: str) -> SecretName | None:
         """Read `NAMESPACE/NAME`. Returns None for any other text."""
         parts = text.split("/")
-        return cls(*parts) if len(parts) == 2 and all(parts) else None
+        if len(parts) != 2 or not all(parts):
+            return None
+        return cls(*parts)
 
 
 class Secret:

@@ -55,6 +55,7 @@ class SecretSync:
                 secret = Secret(self._api, self._token)
                 if not secret.get(TOKEN_FIELD):
                     self._write(secret, TOKEN_FIELD, secrets.token_hex(TOKEN_BYTES).encode())
+
         with self._logging_errors(self._cluster_key):
             key = self._application_key()
             for name in self._application_keys:

@@ -56,6 +56,7 @@ class ConfigMapMarker:
                 fresh: Object = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}
                 kind_path = object_path("api/v1", self._namespace, "configmaps")
                 return self._api.create(kind_path, self._owned(_with(fresh, content), content))
+
             if self._content(found) is not None:
                 return False
             is_written = self._api.replace(self._path, _with(found, content))

@@ -9,7 +9,7 @@ See raftudp/docs/guides/operate/create-cluster.md#the-marker-file.
 
 import json
 from enum import Enum
-from typing import NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from raftudp.common.user_text import decode
 from raftudp.core.consensus.vocabulary import Cluster, Member, Membership
@@ -72,14 +72,7 @@ class Marker(Protocol):
 def content_to_json(content: MarkerContent) -> str:
     """Encode the content of a marker file as indented JSON."""
     cluster = content.cluster
-    members = [
-        {
-            "name": member.name,
-            "address": member.address,
-            "incarnation": None if member.instance_id is None else member.instance_id.hex(),
-        }
-        for member in content.membership.members
-    ]
+    members = [_member_fields(member) for member in content.membership.members]
 
     fields: dict[str, object] = {
         "state": content.state.value,
@@ -93,6 +86,11 @@ def content_to_json(content: MarkerContent) -> str:
             {"name": name, "address": address} for name, address in content.current_members
         ]
     return json.dumps(fields, indent=2) + "\n"
+
+
+def _member_fields(member: Member) -> dict[str, str | None]:
+    instance_id = None if member.instance_id is None else member.instance_id.hex()
+    return {"name": member.name, "address": member.address, "incarnation": instance_id}
 
 
 def content_read(text: str | bytes, marker: object) -> MarkerContent:
@@ -125,15 +123,18 @@ def _content_from_json(text: str) -> MarkerContent:
         raise ValueError("the epoch is not a number")
 
     cluster = Cluster(_identifier(fields["cluster_id"]), epoch, _identifier(fields["epoch_id"]))
-    members = tuple(
-        Member(str(member["name"]), str(member["address"]), _identifier(member["incarnation"]))
-        for member in fields["members"]
-    )
+    members = tuple(_member_from(member) for member in fields["members"])
     current = tuple(
         (str(member["name"]), str(member["address"]))
         for member in fields.get("current_members", ())
     )
     return MarkerContent(MarkerState(fields["state"]), cluster, Membership(members), current)
+
+
+def _member_from(fields: dict[str, Any]) -> Member:
+    name = str(fields["name"])
+    address = str(fields["address"])
+    return Member(name, address, _identifier(fields["incarnation"]))
 
 
 def _identifier(text: str) -> bytes:

@@ -24,8 +24,10 @@ def marker_at(place: str, setting: str = "--marker") -> Marker:
         raise ConfigurationError(f"{setting} {place!r} names no file; give a file's path".lstrip())
 
     is_config_map = place.startswith(CONFIG_MAP)
-    if not is_config_map and (not _LIKE_CONFIG_MAP.match(place) or Path(place).exists()):
-        return FileMarker(place)
+    if not is_config_map:
+        is_misspelt_config_map = _LIKE_CONFIG_MAP.match(place) and not Path(place).exists()
+        if not is_misspelt_config_map:
+            return FileMarker(place)
 
     subject = f"{setting} {place}" if setting else place
     namespace, _, name = place.removeprefix(CONFIG_MAP).partition("/")

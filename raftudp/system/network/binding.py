@@ -43,11 +43,13 @@ def own_addresses(
     found: list[IPv4Address | IPv6Address] = []
     if not IS_LINUX:
         return found
+
     with suppress(OSError):
         found += _ipv4_addresses()
     with suppress(OSError):
         for line in Path(ipv6_table).read_text("ascii").splitlines():
-            found.append(IPv6Address(int(line.split()[0], 16)))
+            hexadecimal = line.split()[0]
+            found.append(IPv6Address(int(hexadecimal, 16)))
     return found
 
 
@@ -156,7 +158,8 @@ def _look_up(
         try:
             found.extend(resolve(host, port, kind))
         except (OSError, UnicodeError) as error:
-            problems.append(str(getattr(error, "strerror", None) or error))
+            reason = getattr(error, "strerror", None) or error
+            problems.append(str(reason))
 
     thread = threading.Thread(target=work, name="resolver", daemon=True)
     thread.start()

@@ -134,8 +134,12 @@ class _Sender:
 
 def _fragments_at(data: bytes, start: int, size_bytes: int) -> _Fragments | None:
     """The fragments that begin at `start` of a read, or None if no valid fragment begins there."""
-    if not data.startswith(FRAGMENT, start) or min(size_bytes, len(data) - start) <= HEAD_BYTES:
+    if not data.startswith(FRAGMENT, start):
         return None
+    first_fragment_bytes = min(size_bytes, len(data) - start)
+    if first_fragment_bytes <= HEAD_BYTES:
+        return None
+
     _, serial, count, position = data[start : start + HEAD_BYTES]
     if not position < count <= GSO_DATAGRAMS_MAXIMUM:
         return None
@@ -145,7 +149,8 @@ def _fragments_at(data: bytes, start: int, size_bytes: int) -> _Fragments | None
     positions = data[start + _POSITION_AT : end : size_bytes]
     serials = data[start + _SERIAL_AT : end : size_bytes]
     is_in_order = _POSITIONS.startswith(positions, position)
-    taken = len(positions) if is_in_order and serials.count(serial) == len(positions) else 1
+    is_one_run = is_in_order and serials.count(serial) == len(positions)
+    taken = len(positions) if is_one_run else 1
 
     full = _pieces(HEAD_BYTES, size_bytes - HEAD_BYTES, taken - 1)
     last_at = start + full.size
