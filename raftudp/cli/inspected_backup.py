@@ -122,10 +122,11 @@ def _etcd_lines(facts: BackupFacts, etcd: EtcdFacts) -> list[str]:
         leases = f"{facts.leases:,} with {counted(etcd.keys_with_lease)}"
         lines.append(f"leases       {leases}; a restore starts their time again")
 
+    authentication = "enabled" if etcd.is_auth_enabled else None
     left_out = {
         "earlier values and deletions": etcd.earlier_changes,
         "members": etcd.members,
-        "authentication": "enabled" if etcd.is_auth_enabled else None,
+        "authentication": authentication,
         "users": ", ".join(etcd.users),
         "roles": ", ".join(etcd.roles),
         "alarms": ", ".join(etcd.alarms),

@@ -280,9 +280,9 @@ def _still_guarded(running: Folders, present: CheckedBackup) -> Iterator[bytes]:
         for folder, one in running.items()
         for name, value in one.guard
     }
-
     if not guards:
         return
+
     for key, record in records_of(present):
         if key in guards:
             folder, guard_value = guards[key]

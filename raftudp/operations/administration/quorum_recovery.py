@@ -191,9 +191,11 @@ class _Recovery(AdministrativeCommand):
             return False
 
         best = evidence.newest
-        if not is_adopted and (answer not in best or not Voters(evidence).is_quorum_lost()):
-            self._say(f"an earlier recovery from {member.name} was interrupted before it began")
-            return False
+        if not is_adopted:
+            is_still_allowed = answer in best and Voters(evidence).is_quorum_lost()
+            if not is_still_allowed:
+                self._say(f"an earlier recovery from {member.name} was interrupted before it began")
+                return False
 
         self._check(objection_to_finishing_recovery(evidence, self._survivor))
         return True
@@ -358,7 +360,8 @@ class _Recovery(AdministrativeCommand):
         if answer is not None and answer.cluster == content.cluster:
             return True
 
-        others = self._ask([one for one in self._expected if one[0] != member.name])
+        servers = [(name, address) for name, address in self._expected if name != member.name]
+        others = self._ask(servers)
         if any(other.cluster == content.cluster for other in others.values()):
             return True
 

@@ -196,6 +196,7 @@ def restore(
             planner = RestorePlanner(backup, options, backup.facts.age_ms)
             check = partial(_require_restorable, planner, expected, client)
             replace_lost = _replacing(loss, marker, planner, check) if loss else None
+
             closed = settings._replace(opener=RestoreRequests(client))
             create = replace_lost or create or partial(create_cluster, before_creation=check)
             if is_dry:

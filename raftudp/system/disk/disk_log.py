@@ -155,18 +155,17 @@ class DiskLog:
         size_bytes = 0
         level = 0
         has_epoch = False
-
         for writing in writings:
             assert writing.installed is None or writing is writings[0]
             records += writing.records
             size_bytes += writing.size_bytes
             level = max(level, writing.level)
             has_epoch = has_epoch or writing.cluster is not None
-        installed = writings[0].installed
 
         if level > self._level:
             self._raise_level(level)
 
+        installed = writings[0].installed
         if installed is not None:
             # A reader with the snapshot starts at this segment. The segment must not appear without
             # these entries: those that agree with the snapshot were acknowledged before, and are

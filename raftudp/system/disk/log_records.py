@@ -220,6 +220,7 @@ def writing_of(outputs: Outputs, identity: ServerId) -> Writing:
 
     names = installed is not None and installed.membership.is_filled_by(identity)
     level = 0 if installed is None else installed.level
+
     if outputs.entries:
         last_index = outputs.first_index + len(outputs.entries) - 1
         records += entry_records(outputs.first_index, outputs.entries)
