@@ -99,7 +99,8 @@ class ConfigMapMarker:
         """A copy of the ConfigMap, owned by the StatefulSet of the members if that StatefulSet has
         no volumes.
         """
-        place = set_and_ordinal(content.servers[0][0])
+        first_name, _ = content.servers[0]
+        place = set_and_ordinal(first_name)
         try:
             owner = place and read_stateful_set(self._api, self._namespace, place[0])
         except KubernetesError:  # the user's own Role may lack the right to read it
