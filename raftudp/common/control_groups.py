@@ -14,10 +14,19 @@ def control_groups(controller: str, root: Path) -> Iterator[Path]:
         groups = (root / "proc/self/cgroup").read_text().splitlines()
     except OSError:
         return
+
     for group in groups:
         _, controllers, path = group.split(":", 2)
-        if not controllers or controller in controllers.split(","):
-            top = root / "sys/fs/cgroup" / (controller if controllers else "")
-            # In a container, the path may be that of the host. Its own group is then at the top.
-            names = [name for name in path.split("/") if name not in ("", "..")]
-            yield from (top.joinpath(*names[:depth]) for depth in range(len(names) + 1))
+        if not controllers:  # version 2
+            folder = root / "sys/fs/cgroup"
+        elif controller in controllers.split(","):  # version 1
+            folder = root / "sys/fs/cgroup" / controller
+        else:
+            continue
+
+        # In a container, the path may be that of the host. Its own group is then at the top.
+        yield folder
+        for name in path.split("/"):
+            if name not in ("", ".."):
+                folder /= name
+                yield folder

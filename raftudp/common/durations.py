@@ -22,6 +22,7 @@ def parse_duration(text: str) -> float:
         if len(set(units)) == len(units):
             seconds = sum(float(number) * _UNITS_S[unit] for number, unit in parts)
             return round(seconds, 9)  # otherwise 1.1h would not be a whole number of seconds
+
     try:
         return float(text)
     except ValueError:
@@ -35,8 +36,11 @@ def duration_text(seconds: int) -> str:
     minutes = seconds // 60
     hours = seconds // 3600
     days = seconds // 86_400
+
     if days:
         return f"{days}d{hours % 24}h"
     if hours:
         return f"{hours}h{minutes % 60}m"
-    return f"{minutes}m{seconds % 60}s" if minutes else f"{seconds}s"
+    if minutes:
+        return f"{minutes}m{seconds % 60}s"
+    return f"{seconds}s"

@@ -25,17 +25,21 @@ def how_to_install(extra: str) -> str:
     elif Path(sys.prefix, "uv-receipt.toml").exists():
         command = ["uv", "tool", "install", "--python", base_python]
     else:
-        by_uv = installed is not None and (installed.read_text("INSTALLER") or "").strip() == "uv"
-        if by_uv:
+        installer = installed.read_text("INSTALLER") if installed else None
+        if installer and installer.strip() == "uv":
             command = ["uv", "pip", "install", "--python", sys.executable]
         else:
             command = [sys.executable, "-m", "pip", "install"]
         if source and source.startswith("file:") and not source.endswith((".whl", ".tar.gz")):
             source = None  # a clone, which may have moved
 
-    where = "" if source else " this in the folder of raftudp's source"
-    command.append(f"raftudp[{extra}] @ {source}" if source else f".[{extra}]")
-    return f"To install them, run{where}:\n{shlex.join(command)}"
+    if source:
+        sentence = "To install them, run:"
+        command.append(f"raftudp[{extra}] @ {source}")
+    else:
+        sentence = "To install them, run this in the folder of raftudp's source:"
+        command.append(f".[{extra}]")
+    return f"{sentence}\n{shlex.join(command)}"
 
 
 def _source(record: str | None) -> str | None:

@@ -21,7 +21,8 @@ def group_of(key: bytes, pattern: re.Pattern[bytes]) -> bytes:
     """Return the prefix under which a key is counted, or the key itself if `pattern` does not
     match.
     """
-    return found[0] if (found := pattern.match(key)) else key
+    found = pattern.match(key)
+    return found[0] if found else key
 
 
 def groups_of(keys: Iterable[bytes], pattern: re.Pattern[bytes]) -> list[bytes]:

@@ -38,7 +38,8 @@ def default_data_bytes_maximum(memory_bytes: int) -> int:
 def memory_maximum(root: Path = Path("/")) -> int:
     """The memory of this machine, or of this process's container if it has less, in bytes."""
     machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    return min([machine, *(limit for _, limit in _cgroup_limits(root))])
+    group_limits = [limit for _, limit in _cgroup_limits(root)]
+    return min([machine, *group_limits])
 
 
 def free_in_container(root: Path = Path("/")) -> int | None:

@@ -51,7 +51,8 @@ class PemBlock(NamedTuple):
 
     def text(self) -> str:
         """The block in the strict form that every parser reads."""
-        lines = "\n".join(re.findall(".{1,64}", b64encode(self.der).decode()))
+        encoded = b64encode(self.der).decode()
+        lines = "\n".join(re.findall(".{1,64}", encoded))
         return f"-----BEGIN {self.label}-----\n{lines}\n-----END {self.label}-----\n"
 
 
@@ -75,13 +76,18 @@ def parse(data: bytes, labels: Collection[str]) -> list[PemBlock]:
             raise PemError(f"it has a damaged, incomplete or encrypted block {where}")
 
     blocks: list[PemBlock] = []
-    for label, body in zip(map(bytes.decode, parts[1::3]), parts[2::3], strict=True):
+    found_labels = map(bytes.decode, parts[1::3])
+    bodies = parts[2::3]
+    for label, body in zip(found_labels, bodies, strict=True):
         if label not in labels:
             raise PemError(f"block {len(blocks) + 1} is of the kind {label}, which is not used")
+
+        encoded = body.translate(None, delete=b" \t\n")
         try:
-            blocks.append(PemBlock(label, b64decode(body.translate(None, b" \t\n"), validate=True)))
+            der = b64decode(encoded, validate=True)
         except ValueError:
             raise PemError(f"block {len(blocks) + 1} is damaged") from None
+        blocks.append(PemBlock(label, der))
 
     if not blocks:
         raise PemError("it has nothing in PEM format")

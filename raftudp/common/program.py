@@ -1,7 +1,7 @@
 """Common parts of all commands: options, standard streams and exit status."""
 
 from collections.abc import Callable
-from functools import partial, reduce
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
@@ -35,7 +35,9 @@ def examples(*commands: str) -> str:
     """Format example commands for the end of a help text. A long command continues after a
     backslash. An option stays on one line with its value.
     """
-    lines = ["\b", "Example:" if len(commands) == 1 else "Examples:"]
+    heading = "Example:" if len(commands) == 1 else "Examples:"
+    lines = ["\b", heading]
+
     for command in commands:
         first, *options = command.split(" -")
         line = f"  {first}"
@@ -58,7 +60,8 @@ class Option(click.Option):
 
     def resolve_envvar_value(self, ctx: click.Context) -> str | None:
         """The value without a line end or byte-order mark. None if nothing else is in it."""
-        value = without_residue(super().resolve_envvar_value(ctx) or "")
+        raw_value = super().resolve_envvar_value(ctx) or ""
+        value = without_residue(raw_value)
         if value and self.envvar == variable("--servers"):
             try:
                 require_test_servers(value)
@@ -82,7 +85,13 @@ def option(name: str, *names: str, **attributes: Any) -> Callable[[FC], FC]:
 
 def together(*options: Callable[[Any], Any]) -> Callable[[FC], FC]:
     """Combine several click options into one decorator. The help lists them in the given order."""
-    return lambda command: reduce(lambda made, add: add(made), reversed(options), command)
+
+    def add_options(command: FC) -> FC:
+        for add_option in reversed(options):
+            command = add_option(command)
+        return command
+
+    return add_options
 
 
 def possible_path[PathT: str | Path | None](
@@ -91,7 +100,10 @@ def possible_path[PathT: str | Path | None](
     """A click callback that refuses a path which does not exist and looks like a mistake, such as a
     path with an unexpanded `~`.
     """
-    if path is not None and (why := why_not_new(str(path))):
+    if path is None:
+        return path
+
+    if why := why_not_new(str(path)):
         raise click.BadParameter(why)
     return path
 

@@ -17,8 +17,9 @@ def split_servers(text: str) -> list[ListedServer]:
     """Split a list whose items are `HOST:PORT` or `NAME=HOST:PORT`. The order is kept."""
     servers = []
     for item in split_list(text):
-        name, equals, address = item.rpartition("=")
-        servers.append(ListedServer(name if equals else None, address))
+        before, equals, address = item.rpartition("=")
+        name = before if equals else None
+        servers.append(ListedServer(name, address))
     return servers
 
 

@@ -4,7 +4,10 @@ import re
 from typing import Final
 
 _PREFIXES: Final = ("", "K", "M", "G", "T", "P")
-_SIZE = re.compile(r"([0-9]{1,18}(?:\.[0-9]{1,9})?)\s*([KMGTP]?)(I?)B?", re.IGNORECASE | re.ASCII)
+_SIZE = re.compile(
+    r"(?P<number>[0-9]{1,18}(?:\.[0-9]{1,9})?)\s*(?P<prefix>[KMGTP]?)(?P<binary>I?)B?",
+    re.IGNORECASE | re.ASCII,
+)
 
 
 def parse_size(text: str) -> int:
@@ -12,10 +15,12 @@ def parse_size(text: str) -> int:
     (powers of 1024). Raises ValueError.
     """
     match = _SIZE.fullmatch(text.strip())
-    if match is None or (match[3] and not match[2]):
+    if match is None or (match["binary"] and not match["prefix"]):
         raise ValueError(f"{text!r} is not a size, such as 400M or 2GiB")
-    base = 1_024 if match[3] else 1_000
-    return int(float(match[1]) * base ** _PREFIXES.index(match[2].upper()))
+
+    base = 1_024 if match["binary"] else 1_000
+    power = _PREFIXES.index(match["prefix"].upper())
+    return int(float(match["number"]) * base**power)
 
 
 def size_text(size_bytes: int) -> str:
@@ -23,12 +28,15 @@ def size_text(size_bytes: int) -> str:
     `391 MiB`.
     """
     if size_bytes < 1_024:
-        return f"{size_bytes} byte{'' if size_bytes == 1 else 's'}"
+        unit = "byte" if size_bytes == 1 else "bytes"
+        return f"{size_bytes} {unit}"
+
     size = float(size_bytes)
     power = 0
     while size >= 1_023.5 and power < len(_PREFIXES) - 1:
         size /= 1_024
         power += 1
+
     if size < 9.995:
         digits = 2
     elif size < 99.95:

@@ -31,12 +31,15 @@ def replace_rows(database: Connection, table: str, rows: Sequence[Sequence[objec
     """Insert or replace rows in batches, because a statement costs much more than a row."""
     if not rows:
         return
+
     start = f"REPLACE INTO {table} VALUES "  # noqa: S608  # the name is a constant
-    marks = f"({','.join('?' * len(rows[0]))})"
+    columns_count = len(rows[0])
+    row_marks = f"({','.join('?' * columns_count)})"
+    batch_marks = ",".join([row_marks] * _STATEMENT_ROWS)
+
     # There are only two sizes, because each cached statement keeps its last values in memory.
-    rest = len(rows) - len(rows) % _STATEMENT_ROWS
-    groups = (
-        list(chain(*rows[at : at + _STATEMENT_ROWS])) for at in range(0, rest, _STATEMENT_ROWS)
-    )
-    database.executemany(start + ",".join([marks] * _STATEMENT_ROWS), groups)
-    database.executemany(start + marks, rows[rest:])
+    batched_count = len(rows) - len(rows) % _STATEMENT_ROWS
+    offsets = range(0, batched_count, _STATEMENT_ROWS)
+    batches = (list(chain(*rows[at : at + _STATEMENT_ROWS])) for at in offsets)
+    database.executemany(start + batch_marks, batches)
+    database.executemany(start + row_marks, rows[batched_count:])

@@ -61,11 +61,15 @@ def why_not_new(path: str) -> str | None:
         return None
 
     parts = Path(path).parts
-    missing = len(parts) if Path(path).is_absolute() else 0
-    while missing and not os.path.exists(Path(*parts[:missing])):  # no exception
-        missing -= 1
+    existing_count = len(parts) if Path(path).is_absolute() else 0
+    while existing_count:
+        ancestor = Path(*parts[:existing_count])
+        if os.path.exists(ancestor):  # no exception
+            break
+        existing_count -= 1
 
-    why = _why_odd(path, "/".join(parts[missing:]))
+    new_part = "/".join(parts[existing_count:])
+    why = _why_odd(path, new_part)
     return f"{path!r} {why}; write only the path" if why else None
 
 
@@ -73,8 +77,10 @@ def _why_odd(path: str, part: str) -> str | None:
     """Return the reason of the first pattern in `_ODD` that matches both `path` and `part`, or
     None. The reason continues a sentence about the path.
     """
-    found = (why for pattern, why in _ODD if re.search(pattern, path) and re.search(pattern, part))
-    return next(found, None)
+    for pattern, why in _ODD:
+        if re.search(pattern, path) and re.search(pattern, part):
+            return why
+    return None
 
 
 def absolute_path(path: str | os.PathLike[str]) -> str:
@@ -106,7 +112,12 @@ def read_at_most(file: BinaryIO, size: int) -> bytes:
 
 def chunks_of(file: BinaryIO, size: int) -> Iterator[bytes]:
     """Up to `size` bytes of a file, in pieces."""
-    while size and (chunk := file.read(wanted := min(size, _CHUNK_BYTES))):
+    while size:
+        wanted = min(size, _CHUNK_BYTES)
+        chunk = file.read(wanted)
+        if not chunk:
+            break
+
         yield chunk
         size -= len(chunk)
         if len(chunk) < wanted:  # at a terminal, another read would wait for a second Ctrl-D
@@ -130,7 +141,8 @@ def is_pipe_or_terminal(name: str | os.PathLike[str]) -> bool:
 def _file_type(name: str | os.PathLike[str]) -> int | None:
     # The file is not opened, because opening a named pipe waits for its writer.
     try:
-        found = os.stat(sys.stdin.fileno() if name == "-" else name)
+        file = sys.stdin.fileno() if name == "-" else name
+        found = os.stat(file)
     except AttributeError, OSError, ValueError:  # a program may have replaced `sys.stdin`
         return None
     return stat.S_IFMT(found.st_mode)

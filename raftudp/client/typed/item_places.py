@@ -26,18 +26,22 @@ def places_read(kind: Any, path: tuple[PathStep, ...], items: Any, array: Any) -
     for read in _readers(kind, path):
         with suppress(Exception):  # a user's validator can raise any error
             copies = dict(enumerate(read(data)))
-            places = _equal(dict(enumerate(items)), copies, frozenset())
+            originals = dict(enumerate(items))
+            places = _equal(originals, copies, ignored=frozenset())
             if len(places) < len(items):
                 # A random default is not from the JSON. It differs between two readings.
-                random = frozenset(
+                first_reading = list(copies.values())
+                second_reading = list(read(data))
+                random_fields = frozenset(
                     (type(step.owner), step.name)
-                    for one in differences(list(copies.values()), list(read(data)))
+                    for one in differences(first_reading, second_reading)
                     for step in one.path[-1:]
                 )
+
                 for place in places.values():
                     del copies[place]
                 left = {index: item for index, item in enumerate(items) if index not in places}
-                places |= _equal(left, copies, random)
+                places |= _equal(left, copies, ignored=random_fields)
 
             if places:
                 return places
@@ -50,9 +54,11 @@ def places_written(kind: Any, path: tuple[PathStep, ...], items: Any, array: Any
     """
     if not any(is_model(type(step.owner)) for step in path):
         return {index: index for index in range(len(items))}
+
     with suppress(TypeError, ValueError):
-        alone = dict(enumerate(map(plain_json, items)))
-        places = _equal(alone, dict(enumerate(map(plain_json, array))), frozenset())
+        items_json = {index: plain_json(item) for index, item in enumerate(items)}
+        elements_json = {index: plain_json(element) for index, element in enumerate(array)}
+        places = _equal(items_json, elements_json, ignored=frozenset())
         if len(places) == len(items):
             return places
     return places_read(kind, path, items, array)
@@ -64,11 +70,13 @@ def _equal(
     free = defaultdict(list)
     for place, copy in reversed(copies.items()):
         free[contents_of(copy, ignored)].append(place)
-    return {
-        index: equal.pop()
-        for index, item in items.items()
-        if (equal := free.get(contents_of(item, ignored)))
-    }
+
+    places = {}
+    for index, item in items.items():
+        contents = contents_of(item, ignored)
+        if equal := free.get(contents):
+            places[index] = equal.pop()
+    return places
 
 
 def _readers(kind: Any, path: tuple[PathStep, ...]) -> Iterator[Callable[[bytes], Any]]:

@@ -34,9 +34,11 @@ class TypedForm[T](MirrorForm[str, T]):
         if is_new:
             for key in {*self._good, *self.errors}.difference(keys):
                 self._drop(key)
+
         converted: list[tuple[str, T | NoValue]] = []
         for key, change in zip(keys, changes, strict=True):
-            if self._take(key, change) or is_new:
+            is_valid = self._take(key, change)
+            if is_valid or is_new:
                 converted.append((key, self._good.get(key, NO_VALUE)))
         return converted
 
@@ -45,12 +47,14 @@ class TypedForm[T](MirrorForm[str, T]):
         if change.value is None:
             self._drop(key)
             return True
+
         try:
             self._good[key] = self._keys.decode(change.key, change.value)
         except InvalidValue as error:
             self.errors[key] = str(error)
             _LOG.warning("a mirror ignores a value: %s", error)
             return False
+
         self.errors.pop(key, None)
         return True
 

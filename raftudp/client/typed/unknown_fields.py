@@ -9,6 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import chain
 from typing import Any, Final
 
 import msgspec
@@ -102,17 +103,27 @@ class UnknownFields:
         """Add the unknown `fields` to the JSON `parsed`, unless it would then decode to a value
         other than `copy`. Returns whether they were added.
         """
-        added = [(field[1], *one) for field in fields for one in self._additions[field]]
+        added = [
+            (key, target, unknown)
+            for kind, key in fields
+            for target, unknown in self._additions[kind, key]
+        ]
         for key, target, unknown in added:
             if isinstance(target, list):
                 target.append(unknown)
             else:
                 target[key] = unknown
+
         with suppress(ValueError):
-            if not self._form.changes(copy, msgspec.json.encode(parsed)):
+            data = msgspec.json.encode(parsed)
+            if not self._form.changes(copy, data):
                 return True
+
         for key, target, _ in added:
-            del target[-1 if isinstance(target, list) else key]
+            if isinstance(target, list):
+                target.pop()
+            else:
+                del target[key]
         return False
 
     def _collect(self, value: Any, parsed: Any, path: tuple[PathStep, ...]) -> _OldPart | None:
@@ -121,7 +132,9 @@ class UnknownFields:
         if (nested := _nested_parts(value, parsed)) is None:
             return None
 
-        old = self._by_identity[id(value)] = _OldPart(value, parsed, {}, {}, has_unknown=False)
+        old = _OldPart(value, parsed, unknown={}, inner={}, has_unknown=False)
+        self._by_identity[id(value)] = old
+
         places: dict[Any, Any] = {}
         if isinstance(parsed, list) and _is_collection(value):
             old.items = list(map(contents_of, value))
@@ -136,7 +149,11 @@ class UnknownFields:
         for name, part in nested:
             if name not in places:
                 old.has_unknown |= old.items is not None and fields_of(part) is not None
-            elif inner := self._collect(part, parsed[places[name]], (*path, PathStep(value, name))):
+                continue
+
+            place = places[name]
+            below = (*path, PathStep(value, name))
+            if inner := self._collect(part, parsed[place], below):
                 old.inner[name] = inner
                 old.has_unknown |= inner.has_unknown
         return old
@@ -169,8 +186,11 @@ class UnknownFields:
                     parsed[:] = old.stored
                     return
                 inner = self._equal_items(old, nested, items)
+
             places = places_written(self._form.kind, path, value, parsed) if nested else {}
-            self.are_dropped |= bool(old and old.has_unknown) and len(places) < len(nested)
+            are_some_unplaced = len(places) < len(nested)
+            if old and old.has_unknown and are_some_unplaced:
+                self.are_dropped = True
         else:
             places = places_in_json(value, parsed) if nested else {}
             if old and is_of_kind(value, type(old.value)):
@@ -187,17 +207,18 @@ class UnknownFields:
         for name, part in nested:
             if name in places:
                 below = (*path, PathStep(value, name))
-                self._carry(
-                    inner.get(name), part, parsed[places[name]], below, keeps_arrays=keeps_arrays
-                )
+                parsed_part = parsed[places[name]]
+                self._carry(inner.get(name), part, parsed_part, below, keeps_arrays=keeps_arrays)
 
     def _is_unchanged(self, old: _OldPart, value: Any, items: list[object]) -> bool:
-        if len(items) != len(old.items or ()) or _written(value) != old.written:
+        old_count = len(old.items or ())
+        if len(items) != old_count or _written(value) != old.written:
             return False
         if isinstance(value, SETS):
             return Counter(items) == Counter(old.items)
         if items != old.items:
             return False
+
         for index, item in enumerate(value):
             same = self._by_identity.get(id(item))
             if same is not None and same is not old.inner.get(index):
@@ -219,12 +240,16 @@ class UnknownFields:
                 gone[old.items[index]].append(one)
 
         new = [index for index, one in identities.items() if one not in self._by_identity]
-        found = {index: equal.pop() for index in new if (equal := gone.get(items[index]))}
+        found = {}
+        for index in new:
+            if equal := gone.get(items[index]):
+                found[index] = equal.pop()
 
         if len(found) < len(new) and old.has_unknown:
-            self.are_dropped |= len(old.inner) < len(old.items) or any(
-                one.has_unknown for equal in gone.values() for one in equal
-            )
+            were_some_unplaced = len(old.inner) < len(old.items)
+            unmatched = chain.from_iterable(gone.values())
+            if were_some_unplaced or any(one.has_unknown for one in unmatched):
+                self.are_dropped = True
         return found
 
 
@@ -232,11 +257,17 @@ def _nested_parts(value: Any, parsed: Any) -> list[tuple[Any, Any]] | None:
     """Return the fields or items of `value` that are not scalars, and so may contain unknown
     fields. Returns None if `value` has neither fields nor items.
     """
-    if type(parsed) is dict and fields_of(value) and SCALARS.issuperset(map(type, parsed.values())):
-        return []  # the usual item needs no list of its parts
-    if not isinstance(parsed, _NESTED) or (parts := parts_of(value)) is None:
+    if not isinstance(parsed, _NESTED):
         return None
-    return [one for one in parts if type(one[1]) not in SCALARS]
+    if type(parsed) is dict and fields_of(value):
+        field_types = map(type, parsed.values())
+        if SCALARS.issuperset(field_types):
+            return []  # the usual item needs no list of its parts
+
+    parts = parts_of(value)
+    if parts is None:
+        return None
+    return [(name, part) for name, part in parts if type(part) not in SCALARS]
 
 
 def _unknown(value: Any, parsed: Any) -> dict[Any, Any]:
@@ -245,17 +276,23 @@ def _unknown(value: Any, parsed: Any) -> dict[Any, Any]:
         known = known_keys(kind)
         extras = extras_of(value)
         return {key: one for key, one in parsed.items() if key not in known and key not in extras}
+
     places = set(places_in_json(value, parsed).values())
     if isinstance(value, msgspec.Struct):
-        return dict(list(enumerate(parsed))[max(places, default=-1) + 1 :])
-    if isinstance(value, Mapping) and isinstance(parsed, dict) and len(places) == len(value):
+        last_known = max(places, default=-1)
+        return {index: one for index, one in enumerate(parsed) if index > last_known}
+
+    are_mappings = isinstance(value, Mapping) and isinstance(parsed, dict)
+    if are_mappings and len(places) == len(value):
         return {key: one for key, one in parsed.items() if key not in places}  # of a TypedDict
     return {}
 
 
 def _written(items: Any) -> object:
     try:
-        return set(map(plain_json, items)) if isinstance(items, SETS) else plain_json(list(items))
+        if isinstance(items, SETS):
+            return set(map(plain_json, items))
+        return plain_json(list(items))
     except TypeError, ValueError:  # only their model can write them
         return repr(items)
 

@@ -91,7 +91,8 @@ class ValueFormat:
         refusals: list[tuple[float, Exception]] = []
         adjusted: list[bytes] = []
         # A model may be readable only with the aliases of its fields, or only with their names.
-        for model_json in (_by_alias, _by_name if is_model(type(value)) else _as_own_type):
+        fallback = _by_name if is_model(type(value)) else _as_own_type
+        for model_json in (_by_alias, fallback):
             data = self._bytes_of(value, model_json)
             try:
                 data, changes = self._readable(value, data)
@@ -99,29 +100,49 @@ class ValueFormat:
                 refusals.append((math.inf, error))
                 continue
 
-            if changes and (shorter := _without_defaults(value, data, changes)):
-                remaining = self.changes(value, shorter)
-                if len(remaining) < len(changes) and not any(map(_may_have_moved, remaining)):
-                    data = shorter
-                    changes = remaining
+            if changes:
+                data, changes = self._with_fewer_changes(value, data, changes)
             if not changes:
                 return data
 
             losses = [one for one in changes if not _is_set_by_class(one)]
             if not losses:
                 # A class that changes the value at each reading would never return what is stored.
-                copy = self.read(data)
-                again, losses = self._readable(copy, self._bytes_of(copy, model_json))
-                if shorter := _without_defaults(copy, again, losses):
-                    losses = self.changes(copy, shorter)
+                losses = self._changes_when_written_again(data, model_json)
             if losses:
-                refusals.append((len(losses), ValueError(_explanation(losses[0]))))
+                explanation = _explanation(losses[0])
+                refusals.append((len(losses), ValueError(explanation)))
             else:
                 adjusted.append(data)
 
         if adjusted:
             return adjusted[0]
-        raise min(refusals, key=lambda refusal: refusal[0])[1]
+        _, mildest_refusal = min(refusals, key=lambda refusal: refusal[0])
+        raise mildest_refusal
+
+    def _with_fewer_changes(
+        self, value: Any, data: bytes, changes: list[ValueDifference]
+    ) -> tuple[bytes, list[ValueDifference]]:
+        """Omit defaults from `data`, if that helps. Returns the JSON and its differences."""
+        shorter = _without_defaults(value, data, changes)
+        if not shorter:
+            return data, changes
+
+        remaining = self.changes(value, shorter)
+        if len(remaining) >= len(changes) or any(map(_may_have_moved, remaining)):
+            return data, changes
+        return shorter, remaining
+
+    def _changes_when_written_again(
+        self, data: bytes, model_json: Callable[[Any], Any]
+    ) -> list[ValueDifference]:
+        """Decode `data`, and return how that copy changes in a round trip of its own."""
+        copy = self.read(data)
+        copy_json = self._bytes_of(copy, model_json)
+        readable_json, changes = self._readable(copy, copy_json)
+        if shorter := _without_defaults(copy, readable_json, changes):
+            return self.changes(copy, shorter)
+        return changes
 
     def _readable(self, value: Any, data: bytes) -> tuple[bytes, list[ValueDifference]]:
         """Return JSON for `value` that can be decoded, and the differences between `value` and the
@@ -133,9 +154,13 @@ class ValueFormat:
         try:
             return data, self.changes(value, data)
         except ValueError:
-            if not (shorter := _without_defaults(value, data, list(_nones(value, ())))):
+            nones = list(_nones(value, path=()))
+            shorter = _without_defaults(value, data, nones)
+            if not shorter:
                 raise
-            if any(map(_may_have_moved, remaining := self.changes(value, shorter))):
+
+            remaining = self.changes(value, shorter)
+            if any(map(_may_have_moved, remaining)):
                 raise
         return shorter, remaining
 
@@ -161,9 +186,11 @@ class ValueFormat:
             return False
         if read is None and isinstance(written, float) and not math.isfinite(written):
             return not any(is_model(type(step.owner)) for step in path)
-        return Any in hints_at(self.kind, path) and _is_plain_json_of(
-            written, read, is_key=bool(path) and path[-1].is_key
-        )
+        if Any not in hints_at(self.kind, path):
+            return False
+
+        is_key = bool(path) and path[-1].is_key
+        return _is_plain_json_of(written, read, is_key=is_key)
 
     def _bytes_of(self, value: Any, model_json: Callable[[Any], Any]) -> bytes:
         if self._is_text:
@@ -216,10 +243,13 @@ def _is_set_by_class(difference: ValueDifference) -> bool:
         return True
     if isinstance(written, float) and not math.isfinite(written):
         return False
+
     # A sum of no items is an int, and their maximum may be None.
     numbers = int | float | Decimal
     are_numbers = isinstance(written, numbers) and isinstance(read, numbers)
-    return read is None or (are_numbers and float(written) != float(read))
+    if are_numbers:
+        return float(written) != float(read)
+    return read is None
 
 
 def _may_have_moved(difference: ValueDifference) -> bool:
@@ -237,11 +267,14 @@ def _nones(value: Any, path: tuple[PathStep, ...]) -> Iterator[ValueDifference]:
     """
     fields = fields_of(value) or {}
     for name, part in parts_of(value) or ():
-        if name not in fields or fields[name].is_stored:
-            below = (*path, PathStep(value, name))
-            yield from (
-                [ValueDifference(below, None, ABSENT)] if part is None else _nones(part, below)
-            )
+        if name in fields and not fields[name].is_stored:
+            continue
+
+        below = (*path, PathStep(value, name))
+        if part is None:
+            yield ValueDifference(below, written=None, read=ABSENT)
+        else:
+            yield from _nones(part, below)
 
 
 def _without_defaults(value: Any, data: bytes, changes: list[ValueDifference]) -> bytes | None:
@@ -267,12 +300,15 @@ def _without_defaults(value: Any, data: bytes, changes: list[ValueDifference]) -
                 continue
 
             if id(parsed) not in known:
-                known[id(parsed)] = parsed, places_in_json(part, parsed), dict(parts_of(part) or ())
+                places = places_in_json(part, parsed)
+                parts = dict(parts_of(part) or ())
+                known[id(parsed)] = parsed, places, parts
             _, places, parts = known[id(parsed)]
             if (place := places.get(step.name)) is None:
                 break
 
-            field = (fields_of(part) or {}).get(step.name)
+            fields = fields_of(part) or {}
+            field = fields.get(step.name)
             part = parts[step.name]
             if field and isinstance(parsed, dict) and not differences(part, field.default):
                 del parsed[place], places[step.name]
@@ -289,11 +325,13 @@ def _is_plain_json_of(written: Any, read: Any, *, is_key: bool) -> bool:
     """
     if is_key:
         return isinstance(read, str)
+
     try:
         if fields_of(written) is not None:
             with suppress(InvalidRequest):  # no reader can use its class
                 _write_as_own_type(written)
             return isinstance(read, dict | list) or is_root_model(written)
+
         data = msgspec.json.encode(written, enc_hook=plain_value)
         return bool(msgspec.json.decode(data) == read)
     except TypeError, ValueError:
@@ -310,7 +348,8 @@ def _explanation(difference: ValueDifference) -> str:
     if plain_type_of(written) and type(written).__module__ not in ("builtins", "datetime"):
         kind = full_name(type(written))  # pendulum's DateTime would look like the plain type
 
-    if path and hasattr(path[-1].owner, "__attrs_attrs__") and path[-1].name.startswith("_"):
+    owner = path[-1].owner if path else None
+    if hasattr(owner, "__attrs_attrs__") and path[-1].name.startswith("_"):
         return (
             f"{place} is a private attribute, which is not stored. Rename it, or declare it with"
             " eq=False if it need not be stored"
@@ -320,7 +359,7 @@ def _explanation(difference: ValueDifference) -> str:
     if hasattr(written, "get_secret_value"):
         return f"{place} is a {kind}, which is written as asterisks. Give it a serializer"
     if type(written) is type(read):
-        if path and is_dataclass(path[-1].owner) and not is_model(type(path[-1].owner)):
+        if is_dataclass(owner) and not is_model(type(owner)):
             return (
                 f"{place} would be read back with another value. If `__post_init__` sets it,"
                 " declare it with init=False and compare=False, or use a default_factory"
@@ -341,7 +380,10 @@ def _unwritable(value: Any) -> tuple[PathStep, ...]:
             elif part is not ABSENT:
                 msgspec.json.encode(part, enc_hook=_by_alias)
         except TypeError, ValueError:
-            return (PathStep(value, name), *(() if is_model(type(value)) else _unwritable(part)))
+            step = PathStep(value, name)
+            if is_model(type(value)):
+                return (step,)
+            return (step, *_unwritable(part))
     return ()
 
 
