@@ -18,7 +18,8 @@ def report_key(*, is_offsite: bool) -> bytes:
     backup does not hide a failed upload.
     """
     # `why` reads this prefix anyway, and replicas of all versions know that it has no data.
-    return CERTIFICATE_REPORT_PREFIX + (b"backups/off-site" if is_offsite else b"backups/local")
+    name = b"backups/off-site" if is_offsite else b"backups/local"
+    return CERTIFICATE_REPORT_PREFIX + name
 
 
 class BackupReport(NamedTuple):
@@ -53,7 +54,8 @@ class BackupReport(NamedTuple):
     def encode(self, now_s: int) -> bytes:
         """Encode the report as the JSON value of its key, with a timestamp in place of the age."""
         fields = self._asdict()
-        return json.dumps({"since_s": now_s - fields.pop("age_s"), **fields}).encode()
+        since_s = now_s - fields.pop("age_s")
+        return json.dumps({"since_s": since_s, **fields}).encode()
 
 
 def decode_backups(values: Iterable[bytes], now_s: int) -> list[BackupReport]:
@@ -90,6 +92,8 @@ def last_backup_s(values: Iterable[bytes], now_s: int, *, unrecorded_s: int | No
     reports = decode_backups(values, now_s)
     if not reports:
         return unrecorded_s
+
     # One successful upload by hand must not take the place of a regular job.
-    report = next((one for one in reports if one.overdue_s or one.has_failed), reports[0])
+    preferred = [one for one in reports if one.overdue_s or one.has_failed]
+    report = preferred[0] if preferred else reports[0]
     return now_s - report.age_s if report.has_succeeded else None

@@ -52,7 +52,9 @@ class SeenServer(NamedTuple):
         """Whether the host may be a Kubernetes Service: it is not named like a StatefulSet's
         pod.
         """
-        return set_and_ordinal(self.report.server.rpartition(":")[0].partition(".")[0]) is None
+        host, _, _ = self.report.server.rpartition(":")
+        first_label, _, _ = host.partition(".")
+        return set_and_ordinal(first_label) is None
 
     def __str__(self) -> str:
         address = self.report.server
@@ -64,12 +66,17 @@ class SeenServer(NamedTuple):
             return HINT_CANT_SEND.format(unsent=with_errors(send_errors))
 
         if answer is None:
-            return f"{at} {'refuses UDP' if self.is_closed else 'does not answer over UDP'}"
+            symptom = "refuses UDP" if self.is_closed else "does not answer over UDP"
+            return f"{at} {symptom}"
         if answer.cluster is None:
             return f"{at} answers, and is empty"
 
-        leader = f"follows {answer.leader.name}" if answer.leader.name else "hears no leader"
-        role = "leads" if answer.role == LEADER else leader
+        if answer.role == LEADER:
+            role = "leads"
+        elif answer.leader.name:
+            role = f"follows {answer.leader.name}"
+        else:
+            role = "hears no leader"
         return f"{at} answers, and {role} in the cluster {answer.cluster.cluster_id.hex()}"
 
 
@@ -99,13 +106,16 @@ class ClientView(NamedTuple):
 
         if not answers:
             return Finding.note(f"{read}, and no server answers.").then(self._silence(silent))
-        if len({one.cluster.cluster_id for one in answers if one.cluster}) > 1:
+
+        cluster_ids = {one.cluster.cluster_id for one in answers if one.cluster}
+        if len(cluster_ids) > 1:
             problem = f"{read}, and the addresses lead to different clusters."
             return Finding.of(Cause.OTHER_CLUSTER, problem, "Name the servers of only one cluster.")
         if error is None and not silent:
             return Finding.of(Cause.NONE, f"{read}, and all servers answer this client.")
 
         found = Finding.note(f"{read}: {error.without_advice}." if error else f"{read}.")
+
         # The cluster has named its members, so only the other addresses can be mistakes.
         if strangers := [one for one in silent if one.report.name is None]:
             names = Names(one.report.server for one in strangers)
@@ -156,6 +166,9 @@ class ClientView(NamedTuple):
             cause = Cause.NOT_RUNNING
         else:
             cause = Cause.NAME_NOT_RESOLVED
-        text = "\n- ".join(["Check these causes:", *checks]) if checks[1:] else checks[0]
+
+        text = checks[0]
+        if len(checks) > 1:
+            text = "\n- ".join(["Check these causes:", *checks])
         remedy = _SERVICES if self.is_in_pod else None
         return Finding.of(cause, text)._replace(remedy=remedy)

@@ -115,8 +115,11 @@ class Remedy(NamedTuple):
     @property
     def line(self) -> str:
         """The introduction, note and command in one line, for logs."""
-        note = f" ({self.note[0].lower()}{self.note[1:].removesuffix('.')})" if self.note else ""
-        return f"{self.text}{note}: {self.command}"
+        if not self.note:
+            return f"{self.text}: {self.command}"
+
+        clause = self.note[0].lower() + self.note[1:].removesuffix(".")
+        return f"{self.text} ({clause}): {self.command}"
 
 
 def in_shell(servers: NamedAddresses, places: Places, line: str) -> CommandLine:
@@ -144,7 +147,8 @@ def start_command(names: Iterable[str]) -> CommandLine:
 
 def scale(it: Subject) -> CommandLine:
     """Build the `kubectl scale` command that gives the StatefulSet pods for all of `it.servers`."""
-    stateful_set, last = max(filter(None, map(set_and_ordinal, it.servers)))
+    pods = filter(None, map(set_and_ordinal, it.servers))
+    stateful_set, last = max(pods)
     words = ("statefulset", stateful_set, f"--replicas={last + 1}")
     return kubectl_command(it.site.places.namespace, "scale", *words)
 
@@ -154,8 +158,10 @@ def host_command(it: Subject, *program: str) -> CommandLine:
 
     That server may be given by name or by address.
     """
-    address = dict(it.site.servers).get(it.servers[0], it.servers[0])
-    return _line([*program, address.rpartition(":")[0].strip("[]")])
+    server = it.servers[0]
+    address = dict(it.site.servers).get(server, server)
+    host, _, _ = address.rpartition(":")
+    return _line([*program, host.strip("[]")])
 
 
 def shell_command(servers: NamedAddresses, places: Places, *words: str) -> CommandLine:
@@ -181,7 +187,9 @@ def init(it: Subject, *options: str) -> CommandLine:
     servers, places = it.site
     if places.prompt is Prompt.SHELL_OF_UP:
         return CommandLine(INIT)
-    return _command("init", servers, places._replace(marker=places.marker or NEW_MARKER), options)
+
+    with_marker = places._replace(marker=places.marker or NEW_MARKER)
+    return _command("init", servers, with_marker, options)
 
 
 def replace(it: Subject) -> CommandLine:
@@ -206,7 +214,7 @@ def restore_after_loss(it: Subject) -> CommandLine:
 
 
 def _after_loss(it: Subject) -> tuple[Site, list[str]]:
-    others = [server for server in it.site.servers if server[0] not in it.servers]
+    others = [(name, address) for name, address in it.site.servers if name not in it.servers]
     places = it.site.places
     if it.servers and places.is_pod_guessed:
         places = places._replace(known_in_pod=())  # a newer pod may list the servers that are gone
@@ -378,12 +386,16 @@ def _servers_option(
     must have no other servers either.
     """
     known = dict(places.known_in_pod or ())
-    has_all = all(name in known and is_short_form(known[name], at) for name, at in servers)
+    has_all = all(
+        name in known and is_short_form(known[name], address) for name, address in servers
+    )
     has_others = len(known) > len(servers)
     if has_all and not (is_exact and has_others):
         return []
 
-    return ["--servers", _addresses(servers) if UNKNOWN_NAME in dict(servers) else _named(servers)]
+    if UNKNOWN_NAME in dict(servers):
+        return ["--servers", _addresses(servers)]
+    return ["--servers", _named(servers)]
 
 
 def _command(
@@ -391,7 +403,12 @@ def _command(
 ) -> CommandLine:
     if places.known_in_pod is not None:
         return _in_pod(["raftudp", name], servers, places, words)
+
     where = ["--servers", _named(servers), "--marker", places.marker or UNKNOWN_FILE]
-    command = _line(["raftudp", name, *where, *_files(places._replace(marker=None)), *words])
+    key = _files(places._replace(marker=None))
+    command = _line(["raftudp", name, *where, *key, *words])
+    if places.marker:
+        return command
+
     meaning = "the path of the marker file, which `raftudp init` created"
-    return command if places.marker else command.with_placeholder(UNKNOWN_FILE, meaning)
+    return command.with_placeholder(UNKNOWN_FILE, meaning)

@@ -169,8 +169,10 @@ class Evidence:
         with the more recent log is used.
         """
         found: dict[str, StatusAnswer] = {}
-        for answer in filter(None, (report.answer for report in self.reports)):
-            found[answer.name] = max(found.get(answer.name, answer), answer, key=log_position)
+        for report in self.reports:
+            if answer := report.answer:
+                earlier = found.get(answer.name, answer)
+                found[answer.name] = max(earlier, answer, key=log_position)
         return found
 
     @cached_property
@@ -217,7 +219,9 @@ class Evidence:
     @cached_property
     def heard_us(self) -> dict[str, int | None]:
         """Microseconds since the leader last heard each follower, by name; None if it never has."""
-        return {f.name: f.last_heard_us for f in self.leader.followers} if self.leader else {}
+        if self.leader is None:
+            return {}
+        return {follower.name: follower.last_heard_us for follower in self.leader.followers}
 
     @cached_property
     def running_twice(self) -> dict[str, str]:
@@ -226,14 +230,21 @@ class Evidence:
         This is detected when another instance answers under the name at another address, and the
         real member leads, or the leader has heard from it since that instance started.
         """
+        leader = self.leader
+        if leader is None:
+            return {}
+
         found: dict[str, str] = {}
         for server, _, answer, _ in self.reports:
-            member = self.leader.membership.member(answer.name) if self.leader and answer else None
-            if answer is None or member is None or member.instance_id in (None, answer.instance_id):
+            if answer is None:
                 continue
-            is_leader = self.leader is not None and self.leader.name == member.name
-            last_us = 0 if is_leader else self.heard_us.get(member.name)
-            if member.address != server and last_us is not None and last_us < answer.uptime_s * 1e6:
+            member = leader.membership.member(answer.name)
+            if member is None or member.instance_id in (None, answer.instance_id):
+                continue
+
+            heard_us = 0 if member.name == leader.name else self.heard_us.get(member.name)
+            is_heard_since_start = heard_us is not None and heard_us < answer.uptime_s * 1e6
+            if member.address != server and is_heard_since_start:
                 found[member.name] = member.address
         return found
 
@@ -257,14 +268,17 @@ class Evidence:
     @cached_property
     def members(self) -> dict[str, str]:
         """The address of each member by name, according to the most recent log."""
-        return {s.name: s.address for best in self.newest[:1] for s in best.membership.members}
+        if not self.newest:
+            return {}
+        return {member.name: member.address for member in self.newest[0].membership.members}
 
     @cached_property
     def possible_members(self) -> set[str]:
         """The names that the marker file, or any replica that answers, calls a member."""
         names = {name for name, _ in self.marker.servers} if self.marker else set()
-        for answer in filter(None, (report.answer for report in self.reports)):
-            names.update(member.name for member in answer.membership.members)
+        for report in self.reports:
+            if answer := report.answer:
+                names.update(member.name for member in answer.membership.members)
         return names
 
     @cached_property
@@ -286,7 +300,8 @@ class Evidence:
 
         # A recovery would discard the data of a namesake, which only its address can identify.
         # After a total loss it does not count, so that a site can be restored at new addresses.
-        further = [*(self.namesakes if self.newest else ()), *self.displaced]
+        namesakes = self.namesakes if self.newest else ()
+        further = [*namesakes, *self.displaced]
         return known | {name: name for name in further if name not in known}
 
     @cached_property
@@ -304,8 +319,12 @@ class Evidence:
         owners: dict[str, str | None] = dict.fromkeys(self.foreign)
         for name in (*self.answers, *self.addresses):
             owners.setdefault(self.addresses[name], name)
-        servers = [(n, at) for n, at in self.addresses.items() if n != at and owners[at] == n]
 
+        servers = []
+        for name, address in self.addresses.items():
+            is_name_known = name != address
+            if is_name_known and owners[address] == name:
+                servers.append((name, address))
         return Site(servers, self.places.with_pod_among(self._usable_pods()))
 
     def _usable_pods(self) -> Collection[str]:
@@ -316,7 +335,8 @@ class Evidence:
         # A pod keeps the list of servers with which it started, which may lack a surviving replica
         # that was added later. An empty replica has a new pod, and a pod lists all earlier ones.
         empty = [name for name in self.answers if name not in self.joined]
-        return [*empty, *(answer.name for answer in self.newest[-1:])] or self.answers
+        last_with_data = [answer.name for answer in self.newest[-1:]]
+        return (empty + last_with_data) or self.answers
 
     @cached_property
     def silent(self) -> list[str]:
@@ -344,14 +364,19 @@ class Evidence:
         """
         latest = {answer.cluster for answer in self.newest}
         led = [a for a in self.answers.values() if a.leader.name and a.cluster in latest]
-        name = max(led, key=lambda answer: answer.term).leader.name if led else None
+        if not led:
+            return None
+
+        most_recent = max(led, key=lambda answer: answer.term)
+        name = most_recent.leader.name
         return name if name in self.silent else None
 
     @cached_property
     def gone(self) -> set[str]:
         """The names of the servers that were declared gone, or were stopped and have no disk."""
         here = self.processes
-        return {*self.declared_gone, *(here.stopped if here and not here.has_disks else ())}
+        stopped_without_disks = here.stopped if here and not here.has_disks else ()
+        return {*self.declared_gone, *stopped_without_disks}
 
     @cached_property
     def may_have_data(self) -> list[str]:
@@ -367,7 +392,9 @@ class Evidence:
         """
         if self.marker is None:
             return self.used_cluster
-        return None if self.marker.state is MarkerState.CREATING else self.marker.cluster.cluster_id
+        if self.marker.state is MarkerState.CREATING:
+            return None
+        return self.marker.cluster.cluster_id
 
     @property
     def is_on_kubernetes(self) -> bool:
@@ -421,11 +448,12 @@ class Evidence:
 
     def measured[T](self, select: Callable[[Measurements], T | None]) -> dict[str, T]:
         """Return the measurement that `select` chooses, by the name of each server that has it."""
-        return {
-            self.names[address]: value
-            for address, measurements in self.measurements.items()
-            if (value := select(measurements)) is not None
-        }
+        by_name = {}
+        for address, measurements in self.measurements.items():
+            value = select(measurements)
+            if value is not None:
+                by_name[self.names[address]] = value
+        return by_name
 
     @cached_property
     def of_leader(self) -> Measurements:

@@ -146,9 +146,14 @@ class FailedRequest(NamedTuple):
         None, as also for a request to one particular server.
         """
         named = {one.told_leader for one in self.answered if one.condition is Condition.SERVING}
-        if self.is_directed or len(named) != 1 or (leader := named.pop()) is None:
+        if self.is_directed or len(named) != 1:
             return None
-        return None if any(one.name == leader.name for one in self.answered) else leader
+
+        (leader,) = named
+        if leader is None:
+            return None
+        has_answered = any(one.name == leader.name for one in self.answered)
+        return None if has_answered else leader
 
     @property
     def unresolved_hosts(self) -> str:
@@ -162,7 +167,10 @@ class FailedRequest(NamedTuple):
         `finding`.
         """
         reason = _REASONS[self.condition]
-        text = f"{found}{_BEGIN_ANEW if self.condition is Condition.OTHER_CLUSTER else ''}"
+        text = str(found)
+        if self.condition is Condition.OTHER_CLUSTER:
+            text += _BEGIN_ANEW
+
         if self.is_directed and found.cause == Cause.NAME_NOT_RESOLVED:
             hosts = self.unresolved_hosts
             return NameNotResolved(text, hosts, finding=found, is_final=is_final, route=route)

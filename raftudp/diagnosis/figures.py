@@ -59,6 +59,7 @@ def _candidates(measured: Measurements) -> Iterator[_Candidate]:
     yield "pause_cpu_us", measured.pause_cpu_us
     yield "disk_write_us", measured.disk_write_us
     yield "disk_wait_us", measured.disk_wait_us
+
     yield "reads_served", measured.reads_served
     yield "writes_served", measured.writes_served
     yield "keys", measured.keys
@@ -119,11 +120,13 @@ def _restore_figures(restore: RestoreReport) -> Iterator[_Candidate]:
     yield "restore", flags
 
     # Of a long path, the end says most.
-    file = "".join(each if each.isprintable() else "?" for each in restore.file)
+    characters = [each if each.isprintable() else "?" for each in restore.file]
+    file = "".join(characters)
     room_bytes = STATUS_TEXT_BYTES_MAXIMUM - len(_RESTORE_FILE)
     if len(file.encode()) > room_bytes:
         kept_bytes = room_bytes - len("...")
-        file = "..." + file.encode()[-kept_bytes:].decode(errors="ignore")
+        end = file.encode()[-kept_bytes:]
+        file = "..." + end.decode(errors="ignore")
     yield _RESTORE_FILE + file, restore.percent
 
 
@@ -231,7 +234,9 @@ def _restore(figures: Mapping[str, int]) -> RestoreReport | None:
 def _machine(figures: Mapping[str, int]) -> ReportedMachine | None:
     if not (names := _texts(figures, _MACHINE)):
         return None
-    return ReportedMachine(names[0] or None, version=figures[_MACHINE + names[0]])
+
+    name = names[0]
+    return ReportedMachine(name or None, version=figures[_MACHINE + name])
 
 
 def _stopped_machine(figures: Mapping[str, int]) -> StoppedMachine | None:
@@ -239,7 +244,8 @@ def _stopped_machine(figures: Mapping[str, int]) -> StoppedMachine | None:
         return None
 
     names = _texts(figures, _STOPPED_CLASS)  # a full answer may end before the name
-    return StoppedMachine(names[0] if names else "", stopped_at=index)
+    name = names[0] if names else ""
+    return StoppedMachine(name, stopped_at=index)
 
 
 def _paths(figures: Mapping[str, int]) -> Paths:
@@ -254,7 +260,8 @@ def _paths(figures: Mapping[str, int]) -> Paths:
 
 
 def _followers(figures: Mapping[str, int]) -> Followers:
-    losses = [figures[name] / 1_000 if name in figures else None for name in _LOSSES]
+    thousandths = [figures.get(name) for name in _LOSSES]
+    losses = [None if loss is None else loss / 1_000 for loss in thousandths]
     while losses and losses[-1] is None:
         losses.pop()
 
@@ -275,4 +282,5 @@ def _texts(figures: Mapping[str, int], prefix: str) -> Sequence[str]:
 
 def _set_bits(mask: int) -> tuple[int, ...]:
     """Return the positions of the bits that are set in `mask`."""
-    return tuple(position for position in range(mask.bit_length()) if mask >> position & 1)
+    positions = range(mask.bit_length())
+    return tuple(position for position in positions if mask & (1 << position))

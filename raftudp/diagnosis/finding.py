@@ -84,13 +84,17 @@ class Finding(NamedTuple):
 
     def __str__(self) -> str:
         """The whole finding, for the shell and for errors. A command has a line of its own."""
-        return f"{_joined(self.text, str(self.remedy or ''))}\n{self.footnote}".strip()
+        remedy = "" if self.remedy is None else str(self.remedy)
+        text = _joined(self.text, remedy)
+        return f"{text}\n{self.footnote}".strip()
 
     @property
     def line(self) -> str:
         """The whole finding in one line, for `/readyz`."""
-        text = _joined(self.text, "" if self.remedy is None else self.remedy.line)
-        return "; ".join(filter(None, (text.strip(), self.footnote))).replace("\n", " ")
+        remedy = "" if self.remedy is None else self.remedy.line
+        text = _joined(self.text, remedy).strip()
+        parts = [part for part in (text, self.footnote) if part]
+        return "; ".join(parts).replace("\n", " ")
 
     @property
     def log_line(self) -> str:
@@ -99,7 +103,9 @@ class Finding(NamedTuple):
         If a majority lost its data, the problem is omitted, because the log message already states
         it.
         """
-        return (self._replace(problem="") if self.is_loss else self).line
+        if self.is_loss:
+            return self._replace(problem="").line
+        return self.line
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -130,10 +136,14 @@ class Template(ABC):
             text.format(servers=names, survivor=survivor, cluster=cluster, **facts)
             for text in (found.problem, self.step, self.purpose)
         )
-        subject = Subject(site, names, survivor, cluster_id)
-        command = self.command(subject).remedy(purpose, site.places) if self.command else None
+
+        remedy = None
+        if self.command:
+            subject = Subject(site, names, survivor, cluster_id)
+            remedy = self.command(subject).remedy(purpose, site.places)
+
         return found._replace(
-            problem=problem, step=step, remedy=command, servers=names, survivor=survivor
+            problem=problem, step=step, remedy=remedy, servers=names, survivor=survivor
         )
 
     @abstractmethod

@@ -30,6 +30,7 @@ async def with_known_servers(
 
     known = _KnownServers(evidence.reports, [*marker.servers, *also])
     foreign = list(evidence.foreign)
+
     while unasked := known.unasked():
         outcomes = await ask(list(unasked))
         for address, name in unasked.items():
@@ -100,24 +101,34 @@ class _KnownServers:
         """See `Evidence.displaced`."""
         reported = {report.name for report in self._asked}
         reported |= {answer.name for answer in self._answers()}
-        return list(dict.fromkeys(name for name, _ in self._named() if name not in reported))
+        unreported = [name for name, _ in self._named() if name not in reported]
+        return list(dict.fromkeys(unreported))
 
     def _answers(self) -> list[StatusAnswer]:
         return [report.answer for report in self._asked if report.answer is not None]
 
     def _named(self) -> list[tuple[str, str]]:
         """The names and addresses in the marker file and in all memberships."""
-        members = (member for answer in self._answers() for member in answer.membership.members)
-        return [*self._recorded, *((member.name, member.address) for member in members)]
+        named = list(self._recorded)
+        for answer in self._answers():
+            named += [(member.name, member.address) for member in answer.membership.members]
+        return named
 
     def _is_asked(self, address: str) -> bool:
-        # A short host name that answers may lead to another machine than the full name.
-        return any(
-            is_short_form(address, asked) or (answer is None and is_short_form(asked, address))
-            for asked, _, answer, _ in self._asked
-        )
+        for report in self._asked:
+            if is_short_form(address, report.server):
+                return True
+            # A short host name that answers may lead to another machine than the full name.
+            if report.answer is None and is_short_form(report.server, address):
+                return True
+        return False
 
     def _has_answered(self, name: str, address: str) -> bool:
         """Whether a replica has answered that knows itself by this name and address."""
-        own = (each.membership.member(name) for each in self._answers() if each.name == name)
-        return any(member and is_short_form(address, member.address) for member in own)
+        for answer in self._answers():
+            if answer.name != name:
+                continue
+            member = answer.membership.member(name)
+            if member and is_short_form(address, member.address):
+                return True
+        return False

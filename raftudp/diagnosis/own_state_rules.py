@@ -47,21 +47,26 @@ def _own_copy(own: OwnState) -> Finding:
     # If another replica has more data than this one, `recover` refuses and names it.
     status = own.status
     check = advice.other_directory_note(own.site.places)
-    site = own.site._replace(servers=[(s.name, s.address) for s in status.membership.members])
-    if not site.servers:
+    servers = [(member.name, member.address) for member in status.membership.members]
+    if not servers:
         return advice.OWN_COPY_LOST.found(own.site, check=check)
+
+    site = own.site._replace(servers=servers)
     found = advice.OWN_COPY.found(site, survivor=status.identity.name, log=status, check=check)
     return add_rollout_warning(found, site)
 
 
 def _not_ready(own: OwnState) -> Finding:
     status = own.status
-    members = [s.name for s in status.membership.members]
+    members = [member.name for member in status.membership.members]
     heard = {status.identity.name, *own.heard}
-    silent = [name for name in members or dict(own.site.servers) if name not in heard]
+    expected = members or dict(own.site.servers)
+    silent = [name for name in expected if name not in heard]
 
-    if own.state == NO_QUORUM and (found := _no_quorum(own, members, silent)):
-        return found
+    if own.state == NO_QUORUM:
+        found = _no_quorum(own, members, silent)
+        if found:
+            return found
 
     if own.state == NOT_INITIALISED:
         return _not_initialised(own, silent)
@@ -79,7 +84,9 @@ def _not_initialised(own: OwnState, silent: Sequence[str]) -> Finding:
         return _waiting_for(advice.OWN_WAIT, own, silent)
     if own.marker is None and own.unused_marker:
         return advice.MARKER_UNUSED.found(own.site, file=own.unused_marker)
-    return not_created(own.site, () if own.has_disk else [own.status.identity.name])
+
+    without_disks = [] if own.has_disk else [own.status.identity.name]
+    return not_created(own.site, without_disks)
 
 
 def _waiting_for(case: Case, own: OwnState, silent: Sequence[str]) -> Finding:

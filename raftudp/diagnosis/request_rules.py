@@ -26,8 +26,11 @@ def explain_failed_request(failed: FailedRequest) -> Finding:
     also = ""
     if unsent:
         also = f". This machine can't send to {unsent}"
-    if failed.condition is Condition.NO_LEADER and (found := _too_few_answers(failed, also)):
-        return found
+
+    if failed.condition is Condition.NO_LEADER:
+        found = _too_few_answers(failed, also)
+        if found:
+            return found
 
     hosts = failed.unresolved_hosts
     resolve = resolve_advice(failed.unresolved, is_in_pod=failed.is_in_pod)
@@ -49,10 +52,13 @@ def explain_failed_request(failed: FailedRequest) -> Finding:
     if (theirs := failed.told_cluster) is not None:
         their_id = theirs.cluster_id.hex()
 
+    answered = _names(failed.answered)
+    site = Site(servers, failed.places.with_pod_among(answered))
+
     # Each template uses only some of these facts.
     return case.found(
-        Site(servers, failed.places.with_pod_among(_names(failed.answered))),
-        _names(failed.answered),
+        site,
+        answered,
         asked=", ".join(server.address for server in failed.asked),
         no_key="" if failed.has_key else NO_KEY,
         unresolved=hosts,

@@ -21,13 +21,17 @@ def with_missing_pods(evidence: Evidence, without_pod: Collection[str]) -> Evide
     members = _members(evidence)
     missing = [name for name in without_pod if name in members]
     left = [name for name in without_pod if name not in members]
-    reports = [
-        failure_report(report.server, name, advice.HINT_NO_POD, Cause.MEMBERS_WITHOUT_PODS)
-        if name in missing
-        else report
-        for report in evidence.reports
-        if (name := evidence.names[report.server]) not in left
-    ]
+
+    reports = []
+    for report in evidence.reports:
+        address = report.server
+        name = evidence.names[address]
+        if name in missing:
+            failure = failure_report(address, name, advice.HINT_NO_POD, Cause.MEMBERS_WITHOUT_PODS)
+            reports.append(failure)
+        elif name not in left:
+            reports.append(report)
+
     return replace(evidence, reports=reports, without_pod=missing, left=left)
 
 

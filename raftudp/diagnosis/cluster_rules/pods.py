@@ -13,7 +13,9 @@ from raftudp.diagnosis.voters import Voters, case_by_tolerance, stopping_servers
 
 def members_without_pods(evidence: Evidence) -> Finding | None:
     """Return a finding if members have no pod. A pod that waits to run comes first."""
-    if not evidence.without_pod or any(pod.is_waiting for pod in evidence.pods.values()):
+    if not evidence.without_pod:
+        return None
+    if any(pod.is_waiting for pod in evidence.pods.values()):
         return None
 
     voters = Voters(evidence)
@@ -34,8 +36,9 @@ def add_removals(found: Finding, evidence: Evidence) -> Finding:
 
     lines = [found.footnote]
     for name in evidence.without_pod:
-        lines.append(str(advice.REMOVE_WITHOUT_POD.found(evidence.site, [name])))
-        lines.append(str(advice.FREE_NAME.found(evidence.site, [name])))
+        removal = advice.REMOVE_WITHOUT_POD.found(evidence.site, [name])
+        free_name = advice.FREE_NAME.found(evidence.site, [name])
+        lines += (str(removal), str(free_name))
     return found._replace(footnote="\n".join(lines).strip())
 
 
@@ -47,8 +50,11 @@ def add_possible_restart(found: Finding, evidence: Evidence) -> Finding:
     is_silence = found.cause in {Cause.MEMBER_DOWN, Cause.LEADER_UNREACHABLE}
     if not evidence.is_on_kubernetes or not is_silence:
         return found
-    if not evidence.heard_within(JUST_STARTED_S * 1_000_000).issuperset(found.servers):
+
+    recently_heard = evidence.heard_within(JUST_STARTED_S * 1_000_000)
+    if not recently_heard.issuperset(found.servers):
         return found
+
     found = found._replace(step="").then(advice.RESTARTING.found(servers=found.servers))
     if evidence.unreached:
         return found.then(advice.STILL_UNREACHED.found())
@@ -78,7 +84,9 @@ def _append_reports(found: Finding, evidence: Evidence) -> Finding:
 
     for report in _pod_reports(evidence):
         found = found.then(report)
-    return found.then(advice.POD_DETAILS.found(command=_see_events(evidence).command))
+
+    events_command = _see_events(evidence).command
+    return found.then(advice.POD_DETAILS.found(command=events_command))
 
 
 def _replace_with_reports(found: Finding, evidence: Evidence) -> Finding:
@@ -149,11 +157,16 @@ def _silent_with_waiting_pods(evidence: Evidence) -> list[str]:
 
 def _pods_explain(found: Finding, evidence: Evidence) -> bool:
     """Whether a finding only says that servers are not heard, and their pods show the reason."""
-    is_silence = found.cause in {Cause.MEMBER_DOWN, Cause.MEMBER_APART, Cause.LEADER_UNREACHABLE}
     if found.cause in {Cause.MEMBERS_DOWN, Cause.NO_ANSWER, Cause.NAME_NOT_RESOLVED}:
-        return bool(found.servers) and all(_has_just_failed(evidence, n) for n in found.servers)
+        if not found.servers:
+            return False
+        return all(_has_just_failed(evidence, name) for name in found.servers)
+
+    is_silence = found.cause in {Cause.MEMBER_DOWN, Cause.MEMBER_APART, Cause.LEADER_UNREACHABLE}
     is_start = found.cause == Cause.CATCHING_UP and not found.is_urgent
-    return (is_silence or is_start) and all(pod_explains(evidence, n) for n in found.servers)
+    if not is_silence and not is_start:
+        return False
+    return all(pod_explains(evidence, name) for name in found.servers)
 
 
 def pod_explains(evidence: Evidence, name: str) -> bool:
@@ -186,7 +199,9 @@ def _service(evidence: Evidence) -> Finding:
     leader = evidence.leader
     if not evidence.is_open or len(working_voters(evidence)) < Voters(evidence).needed:
         return advice.SERVES_NOT.found()
-    if leader and (waiting := waiting_writes(evidence, leader.name)):
+
+    waiting = waiting_writes(evidence, leader.name) if leader else None
+    if waiting:
         return Finding.note(waiting.problem)
 
     case = case_by_tolerance(

@@ -87,14 +87,17 @@ def _start(evidence: Evidence, silent: Sequence[str]) -> Finding | None:
     site = evidence.site
     here = evidence.processes
     stopped = [name for name in silent if evidence.runs(name) is False]
+
     if here is not None:
         if stopped:
             return advice.START.found(site, here.stopped)
         return None
+
     if evidence.is_beside_up and stopped:
         return advice.START_BESIDE_UP.found(servers=stopped, line=start_command(stopped))
     if evidence.is_beside_up:
         return advice.ASK_UP.found()
+
     if site.places.known_in_pod is not None or evidence.is_on_kubernetes:
         return advice.SEE_PODS.found(site)
     return _start_by_hand(evidence, silent, stopped)

@@ -34,7 +34,8 @@ class _Side(NamedTuple):
     @property
     def is_serving(self) -> bool:
         """Whether the epoch is open, and a server knows a leader."""
-        return self.is_open and any(answer.leader.name for answer in self.answers.values())
+        has_leader = any(answer.leader.name for answer in self.answers.values())
+        return self.is_open and has_leader
 
 
 def split_brain(evidence: Evidence) -> Finding | None:

@@ -50,6 +50,7 @@ def _findings(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding | No
     yield differing_machines(evidence)
     yield full_store(evidence)
     yield waiting_writes(evidence, leader.name)
+
     yield from _silent_members(evidence)
     yield _too_few_copies(evidence, leader)
     yield from _followers_apart(evidence, leader)
@@ -117,7 +118,7 @@ def _silent_members(evidence: Evidence) -> Iterator[Finding]:
     members = evidence.members
 
     # A member that receives nothing still asks for votes. It works only if it answers the leader.
-    unreached = [n for n in members if n in evidence.unreached and evidence.is_heard(n)]
+    unreached = [name for name in members if name in evidence.unreached and evidence.is_heard(name)]
     down = [name for name in evidence.silent if name in members and name not in unreached]
 
     if down:
@@ -178,9 +179,12 @@ def _has_just_started(evidence: Evidence, name: str) -> bool:
 def _running_twice(evidence: Evidence, leader: StatusAnswer) -> Iterator[Finding]:
     """Yield a finding for each process that has the name of a member that still runs."""
     for other, _, answer, _ in evidence.reports:
-        if answer is None or not (member := evidence.running_twice.get(answer.name)):
+        if answer is None:
             continue
-        if not leader.membership.is_filled_by(ServerId(answer.name, answer.instance_id)):
+
+        member = evidence.running_twice.get(answer.name)
+        identity = ServerId(answer.name, answer.instance_id)
+        if member and not leader.membership.is_filled_by(identity):
             yield advice.RUNS_TWICE.found(servers=[answer.name], member=member, other=other)
 
 
@@ -215,7 +219,8 @@ def _is_same_certificate(one: CertificateReport, other: CertificateReport) -> bo
 
 
 def _add_refused_files(found: Finding, evidence: Evidence) -> Finding:
-    if not (refused := list(_refused_files(evidence))):
+    refused = list(_refused_files(evidence))
+    if not refused:
         return found
 
     files = reduce(Finding.then, [*refused, advice.REPAIR_FILES.found()])
@@ -250,6 +255,7 @@ def blocked_join(evidence: Evidence) -> Finding | None:
     down = [name for name in evidence.silent if name in members and not evidence.is_heard(name)]
     if leader is None or not down:
         return None
+
     running = {*evidence.answers, *evidence.heard_within(UNHEARD_US)}
     new = sorted(running - {*members, *leader.membership.dismissed})
     if new:
@@ -268,6 +274,7 @@ def waiting_stop(evidence: Evidence) -> Finding | None:
 
     stopping = sorted(left_s)
     left = duration_text(min(left_s.values()))
+
     followers = [name for name in evidence.members if leader and name != leader.name]
     unheard = [name for name in followers if not evidence.is_heard(name)]
     awaited = Names(name for name in unheard if name not in evidence.without_pod)

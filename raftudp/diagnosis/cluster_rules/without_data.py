@@ -50,7 +50,8 @@ def _nobody_answers(evidence: Evidence) -> Finding:
     silent = evidence.silent
     unresolved = [r.server for r in evidence.reports if r.cause == Cause.NAME_NOT_RESOLVED]
     if unresolved:
-        found = advice.UNRESOLVED.found(evidence.site, [evidence.names[at] for at in unresolved])
+        names = [evidence.names[address] for address in unresolved]
+        found = advice.UNRESOLVED.found(evidence.site, names)
         return found.then(on_kubernetes(advice.NAMES_OF_PODS, evidence))
 
     send_errors = send_errors_of(evidence.reports)
@@ -73,7 +74,8 @@ def _all_empty(evidence: Evidence) -> Finding:
     states = evidence.states
     site = evidence.site
     if evidence.is_new_cluster:
-        if (marker := evidence.marker) is None or evidence.processes is not None:
+        marker = evidence.marker
+        if marker is None or evidence.processes is not None:
             return not_created(site, evidence.without_disks)
         return unfinished_creation(advice.CREATION_INTERRUPTED, site, marker.cluster.epoch)
 
@@ -117,8 +119,10 @@ def unfinished_creation(usual: Case, site: Site, epoch: int) -> Finding:
     # A cluster that begins in a later epoch replaces a lost one, whose clients may be running.
     if epoch == FIRST_EPOCH or site.places.prompt is Prompt.SHELL_OF_UP:
         return usual.found(site)
+
     found = advice.REPLACEMENT_INTERRUPTED.found(site)
-    return found.with_cause(usual.cause)._replace(footnote=str(advice.FINISH_EMPTY.found(site)))
+    alternative = advice.FINISH_EMPTY.found(site)
+    return found.with_cause(usual.cause)._replace(footnote=str(alternative))
 
 
 def data_elsewhere(evidence: Evidence) -> Finding | None:
@@ -136,18 +140,23 @@ def total_loss(site: Site, marker: MarkerContent | None, used: bytes | None = No
     lists further members, which may have the data, the advice is to start them first.
     """
     asked = dict(site.servers)
-    if marker and (unlisted := {name: at for name, at in marker.servers if name not in asked}):
+    recorded = marker.servers if marker else ()
+    unlisted = {name: address for name, address in recorded if name not in asked}
+    if unlisted:
         everyone = Site([*site.servers, *unlisted.items()], site.places)
         return advice.DATA_UNLISTED.found(everyone, unlisted)
+
     case = advice.TOTAL_LOSS
     other = advice.REPLACE_BY_EMPTY
     if site.places.prompt is Prompt.SHELL_OF_UP:
         case = advice.TOTAL_LOSS_HERE
         other = advice.REPLACE_BY_BACKUP
+
     cluster_id = used if marker is None else marker.cluster.cluster_id
     check = advice.other_directory_note(site.places)
     found = case.found(site, cluster_id=cluster_id, check=check)
-    return found._replace(footnote=str(other.found(site, cluster_id=cluster_id)))
+    alternative = other.found(site, cluster_id=cluster_id)
+    return found._replace(footnote=str(alternative))
 
 
 def replace_without(site: Site, gone: Sequence[str], cluster_id: bytes | None) -> Finding:

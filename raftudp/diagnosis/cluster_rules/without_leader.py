@@ -22,6 +22,7 @@ def interrupted_recovery(evidence: Evidence) -> Finding | None:
     marker = evidence.marker
     if marker is None or marker.state is not MarkerState.RECOVERING or evidence.is_open:
         return None
+
     for name, answer in evidence.answers.items():
         is_survivor = marker.membership.is_filled_by(ServerId(name, answer.instance_id))
         if is_survivor or answer.cluster == marker.cluster:
@@ -83,8 +84,9 @@ def no_majority(evidence: Evidence, voters: Voters) -> Finding | None:
     # The silent members may be a majority that works, behind a firewall or in another site.
     is_local = evidence.processes or evidence.is_beside_up
     may_work = not is_local and len(possibly_running) >= voters.needed
+    case = advice.NO_MAJORITY_REACHED if may_work else advice.NO_MAJORITY
     found = about_silent(
-        advice.NO_MAJORITY_REACHED if may_work else advice.NO_MAJORITY,
+        case,
         evidence,
         voters.silent,
         voters=Names(voters.answering),
@@ -126,15 +128,18 @@ def diagnose(evidence: Evidence, voters: Voters) -> Finding:
 
     # Present silence outranks an earlier pause.
     is_apart = evidence.diagnoses and all(map(evidence.is_cut_off, evidence.diagnoses))
-    if not is_apart and (slow := delayed_server(evidence) or long_round_trip(evidence)):
-        return advice.SLOW_ELECTION.found(servers=slow.servers).then(slow)
+    if not is_apart:
+        slow = delayed_server(evidence) or long_round_trip(evidence)
+        if slow:
+            return advice.SLOW_ELECTION.found(servers=slow.servers).then(slow)
 
     if not evidence.has_waited:
         return advice.ELECTION.found()
 
     for address, name in evidence.names.items():
         is_silence = evidence.is_cut_off(address) or reason_for_silence(evidence)
-        if (refusals := evidence.refused_votes(address)) and not is_silence:
+        refusals = evidence.refused_votes(address)
+        if refusals and not is_silence:
             return advice.VOTES_REFUSED.found(servers=[name], refusal=refusals[-1])
     return _leader_twice(evidence, voters) or advice.MEMBERS_APART.found(servers=voters.answering)
 
@@ -144,6 +149,7 @@ def _leader_twice(evidence: Evidence, voters: Voters) -> Finding | None:
     leaders = {evidence.answers[name].leader for name in voters.answering}
     if len(leaders) != 1:
         return None
+
     name, leader_address = leaders.pop()
     if name not in evidence.answers or name in voters.answering:
         return None
