@@ -27,15 +27,26 @@ def bundle(package: str, names: Sequence[str], **markup: str) -> Bundle:
 
     `@@NAME@@` in the template becomes `markup[NAME]`, which the caller must have escaped.
     """
-    files = [*((__package__, name) for name in SHARED), *((package, name) for name in names)]
-    style = "\n".join(_read(*file) for file in files if file[1].endswith(".css"))
-    script = "\n".join(_read(*file) for file in files if file[1].endswith(".js"))
-    digest = base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()
-    policy = f"default-src 'none'; style-src 'unsafe-inline'; script-src 'sha256-{digest}'"
+    files = [(__package__, name) for name in SHARED]
+    files += [(package, name) for name in names]
+    style = _concatenated(files, ".css")
+    script = _concatenated(files, ".js")
+
+    digest = hashlib.sha256(script.encode()).digest()
+    script_hash = base64.b64encode(digest).decode()
+    policy = f"default-src 'none'; style-src 'unsafe-inline'; script-src 'sha256-{script_hash}'"
+
     parts = {"POLICY": policy, "STYLE": style, "SCRIPT": script, **markup}
     pieces = _read(package, "page.html").split("@@")
-    html = "".join(parts[piece] if place % 2 else piece for place, piece in enumerate(pieces))
-    return Bundle(html, policy)
+    placeholders = pieces[1::2]
+    pieces[1::2] = [parts[name] for name in placeholders]
+    return Bundle("".join(pieces), policy)
+
+
+def _concatenated(files: Sequence[tuple[str, str]], suffix: str) -> str:
+    """Join the texts of the `files` that have this suffix. Each is a package and a name."""
+    texts = [_read(package, name) for package, name in files if name.endswith(suffix)]
+    return "\n".join(texts)
 
 
 def _read(package: str, name: str) -> str:

@@ -22,6 +22,12 @@ def chart_data(
     def other_lane(event: Event) -> int:
         return -1 if event.other is None else lane.get(event.other, -1)
 
+    def outage_row(outage: Outage) -> tuple[object, ...]:
+        place = None if outage.server is None else lane[outage.server]
+        from_us = outage.from_us - zero_us
+        to_us = outage.to_us - zero_us
+        return place, from_us, to_us, outage.is_upper_bound, outage.duration
+
     return {
         "duration": end_us + margin_us - zero_us,
         "servers": servers,
@@ -45,13 +51,7 @@ def chart_data(
             if event.name != OBSERVED
         ],
         "outages": [
-            (
-                None if outage.server is None else lane[outage.server],
-                outage.from_us - zero_us,
-                outage.to_us - zero_us,
-                outage.is_upper_bound,
-                outage.duration,
-            )
+            outage_row(outage)
             for outage in outages
             if outage.server is None or outage.server in lane
         ],
@@ -71,4 +71,4 @@ def _total_without_leader(outages: Sequence[Outage]) -> str | None:
 
     total_us = sum(gap.to_us - gap.from_us for gap in gaps)
     is_upper_bound = any(gap.is_upper_bound for gap in gaps)
-    return Outage(None, 0, total_us, is_upper_bound).duration
+    return Outage(server=None, from_us=0, to_us=total_us, is_upper_bound=is_upper_bound).duration

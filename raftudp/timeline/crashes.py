@@ -70,6 +70,7 @@ def _ends(record: Record) -> Iterator[_End]:
     term = FIRST_TERM
     is_voter = True
     start_us = NEVER
+
     for event in record.events:
         if event.name in BEFORE_STARTED:
             start_us = min(start_us, event.at_us)
@@ -81,6 +82,7 @@ def _ends(record: Record) -> Iterator[_End]:
             is_voter = True
         elif event.name == Name.STATE:
             is_voter = event.state in {READY, NO_QUORUM}
+
         if event.term != NOTHING:
             term = event.term
         last = event
@@ -125,26 +127,31 @@ def _vacancies(records: Mapping[str, Record], leaderships: list[Leadership]) -> 
         current = by_term.get(campaign.term)
         timing = current.events[0].timing if current else campaign.timing
         noticed_us = at_us - campaign.timing.election_us + timing.silent_us
-        if leaderships[-1].events[-1].at_us < noticed_us:
+        last_event = leaderships[-1].events[-1]
+        if last_event.at_us < noticed_us:
             continue  # the logs end before a leader would have reported the server
 
         leader = records.get(current.leader) if current and current.leader else None
         pause = leader.at(at_us).absence(Name.PAUSED) if leader else None
         sign_us = max(signs_us.get(campaign.term, -NEVER), unknown_leader_us)
-        if sign_us >= at_us and not (pause and pause.to_us > noticed_us):
+        is_long_paused = pause is not None and pause.to_us > noticed_us
+        if sign_us >= at_us and not is_long_paused:
             continue  # the leader still ran
 
         recent = record.during(at_us - campaign.timing.silent_us, at_us)
         is_new = status.lost is not None and status.lost.name == Name.STARTED
-        can_tell = not is_new and not any(one.absence(Name.PAUSED) for one in recent)
-        yield _Vacancy(at_us, campaign.term, status.heard_us if can_tell else None)
+        was_paused = any(one.absence(Name.PAUSED) for one in recent)
+        can_tell = not is_new and not was_paused
+        heard_us = status.heard_us if can_tell else None
+        yield _Vacancy(at_us, campaign.term, heard_us)
 
 
 def _alive_us(end: _End, record: Record) -> int:
     """When a process was last known to run: at its last line, or when it answered a leader."""
     statuses = record.during(end.last.at_us, end.start_us)
     ended = [one for status in statuses for one in status.absences if one.to_us < end.start_us]
-    return max([end.last.at_us, *(one.to_us for one in ended if one.ending != Name.REMOVE)])
+    returns_us = [one.to_us for one in ended if one.ending != Name.REMOVE]
+    return max([end.last.at_us, *returns_us])
 
 
 def _noticed_crash(end: _End, record: Record, vacancies: list[_Vacancy]) -> Event | None:
@@ -153,9 +160,8 @@ def _noticed_crash(end: _End, record: Record, vacancies: list[_Vacancy]) -> Even
         return None  # it may be cut off, and silent for the others although it runs
 
     alive_us = _alive_us(end, record)
-    silences = [
-        status.absence(Name.MEMBER_SILENT) for status in record.during(alive_us, end.start_us - 1)
-    ]
+    statuses = record.during(alive_us, end.start_us - 1)
+    silences = [status.absence(Name.MEMBER_SILENT) for status in statuses]
     silent_us = min((silence.from_us for silence in silences if silence), default=NEVER)
 
     # Without a leader, a running voter would soon have campaigned or followed, and logged that.
@@ -180,10 +186,12 @@ def _unnoticed_crash(
     """The earliest time of a crash that only the server's next start shows."""
     alive_us = _alive_us(end, record)
     unnoticed_us = end.start_us - end.last.timing.silent_us
-    current = leaderships[bisect_right(leaderships, unnoticed_us, key=attrgetter("from_us")) - 1]
+    begun_count = bisect_right(leaderships, unnoticed_us, key=attrgetter("from_us"))
+    current = leaderships[begun_count - 1]
 
     # A leader that ran before and after the restart would have reported a longer silence.
-    if current.leader is not None and (leader := records.get(current.leader)):
+    leader = None if current.leader is None else records.get(current.leader)
+    if leader:
         statuses = leader.during(unnoticed_us, end.start_us)
         has_led = all(one.role is Role.LEADS and not one.absences for one in statuses)
         later = record.during(end.start_us, current.events[-1].at_us)

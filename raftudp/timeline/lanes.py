@@ -66,9 +66,11 @@ def spans(events: Iterable[Event], end_us: int) -> list[Span]:
         role, term = _after(event, continued)
         if before is not None and (role, term) == (before.role, before.term):
             continue
+
         if before is not None and event.at_us > before.from_us:
             found.append(before._replace(to_us=event.at_us))
         current[event.server] = Span(event.server, event.at_us, end_us, role, term)
+
     return sorted([*found, *current.values()], key=lambda span: (span.server, span.from_us))
 
 
@@ -87,7 +89,8 @@ def cuts(events: Iterable[Event], end_us: int) -> list[Cut]:
     lasting: dict[str, Cut] = {}
     for event in events:
         if event.name == Name.HEALED and event.server in lasting:
-            healed.append(lasting.pop(event.server)._replace(to_us=event.at_us))
+            cut = lasting.pop(event.server)
+            healed.append(cut._replace(to_us=event.at_us))
         elif event.name in {Name.CUT_OFF, Name.LINK_CUT}:
             label = "cut off" if event.name == Name.CUT_OFF else "a link is cut"
             lasting.setdefault(event.server, Cut(event.server, event.at_us, end_us, label))
@@ -103,6 +106,7 @@ def _after(event: Event, before: Span | None) -> tuple[LaneRole, int]:
         return event.role, event.term
     if event.name == Name.STARTED:
         return LaneRole.STARTING, 0
+
     if role == LaneRole.STARTING and event.name in {*ROLES, Name.STATE}:
         role = LaneRole.JOINING
     if event.name in _SAME_ROLE or (event.name == Name.STATE and event.state != READY):
@@ -114,6 +118,10 @@ def _after(event: Event, before: Span | None) -> tuple[LaneRole, int]:
         role = LaneRole.JOINING
     if event.name == Name.STATE and role == LaneRole.JOINING:
         role = LaneRole.FOLLOWER
-    if event.name in ROLES and not (role == LaneRole.JOINING and event.name in _ALSO_WITHOUT_VOTE):
+    is_still_joining = role == LaneRole.JOINING and event.name in _ALSO_WITHOUT_VOTE
+    if event.name in ROLES and not is_still_joining:
         role = ROLES[event.name]
-    return role, term if event.term == NOTHING else event.term
+
+    if event.term != NOTHING:
+        term = event.term
+    return role, term

@@ -43,6 +43,7 @@ _ARRAY_START: Final = '[{"'
 `[pod/ss-0/raftudp]`, begins differently.
 """
 _TIMEOUTS: Final = re.compile(r"([0-9]{1,9})-([0-9]{1,9})")
+_JAVASCRIPT_INTEGER_MAXIMUM: Final = 2**53 - 1
 _DECODER: Final = json.JSONDecoder()
 
 
@@ -115,10 +116,12 @@ def log_lines(file: BinaryIO, *, is_limited: bool = True) -> Iterator[str]:
     try:
         is_compressed = buffered.peek(len(GZIP)).startswith(GZIP)
         stream = gzip.GzipFile(fileobj=buffered) if is_compressed else buffered
+        source: Chunks = _Limited(stream) if is_limited else stream
 
         # A damaged line must not hide the rest of a log.
-        texts = decode_stream(_Limited(stream) if is_limited else stream, "replace")
-        for line in split_lines(_refusing_array(map(_without_holes, texts))):
+        texts = decode_stream(source, errors="replace")
+        texts = map(_without_holes, texts)
+        for line in split_lines(_refusing_array(texts)):
             if line.strip():
                 yield line
     finally:
@@ -130,6 +133,7 @@ def read_log(file: BinaryIO) -> LogEvents:
     events: list[Event] = []
     lines = left_out = 0
     damage = None
+
     try:
         for text in log_lines(file):
             lines += 1
@@ -141,6 +145,7 @@ def read_log(file: BinaryIO) -> LogEvents:
                 events.append(event)
     except DAMAGE as error:
         damage = str(error)
+
     return LogEvents(events, lines, left_out, damage)
 
 
@@ -156,10 +161,12 @@ def fields_of(text: str, depth: int = 0, *, needs_server: bool = True) -> Mappin
     for _ in range(_OBJECTS_MAXIMUM):
         if start < 0:
             return None
+
         try:
-            found = _DECODER.raw_decode(text, start)[0]
+            found, _end = _DECODER.raw_decode(text, start)
         except ValueError, RecursionError:
             found = {}
+
         if (facts := _log_fields(found, depth, needs_server)) is not None:
             return facts
         start = text.find("{", start + 1)
@@ -177,15 +184,17 @@ def _log_fields(
         return found
 
     # The line of a gateway has no server, but a user's key in it may look like a line with one.
-    if depth < _DEPTH_MAXIMUM and not _is_own_line(found):
-        for value in found.values():
-            facts = None
-            if isinstance(value, str):
-                facts = fields_of(value, depth + 1, needs_server=needs_server)
-            elif isinstance(value, dict):
-                facts = _log_fields(value, depth + 1, needs_server)
-            if facts is not None:
-                return facts
+    if depth >= _DEPTH_MAXIMUM or _is_own_line(found):
+        return None
+
+    for value in found.values():
+        facts = None
+        if isinstance(value, str):
+            facts = fields_of(value, depth + 1, needs_server=needs_server)
+        elif isinstance(value, dict):
+            facts = _log_fields(value, depth + 1, needs_server)
+        if facts is not None:
+            return facts
     return None
 
 
@@ -245,4 +254,6 @@ def _number(facts: Mapping[str, Any], name: str) -> int:
     non-negative integer that JavaScript can represent exactly.
     """
     value = facts.get(name)
-    return value if type(value) is int and 0 <= value < 1 << 53 else NOTHING
+    if type(value) is int and 0 <= value <= _JAVASCRIPT_INTEGER_MAXIMUM:
+        return value
+    return NOTHING

@@ -71,14 +71,16 @@ def page(timeline: Timeline) -> str:
     comment = f"{timeline.comment} {left_out} {left_out_too}"
 
     first_us = events[0].at_us if events else 0
-    end_us = timeline.end_us or (events[-1].at_us if events else 0)
+    last_us = events[-1].at_us if events else 0
+    end_us = timeline.end_us or last_us
     margin_us = 0 if timeline.end_us else (end_us - first_us) // 50
+    start_us = None if timeline.start_us is None else timeline.start_us + first_us
     servers = sorted({event.server for event in events})
 
     data = {
         **chart_data(events, servers, first_us, end_us, margin_us),
         **details_data(details, servers, first_us),
-        "start": None if timeline.start_us is None else timeline.start_us + first_us,
+        "start": start_us,
         "length": duration_text(end_us - first_us),
         "unit": timeline.unit,
         "comment": comment.strip(),

@@ -87,7 +87,9 @@ class Status(NamedTuple):
         """When the server last heard its leader, or its majority. `NEVER` if it misses neither."""
         if self.lost and self.lost.name == Name.QUORUM_UNHEARD:
             return self.lost.at_us - self.lost.timing.quorum_us
-        return self.campaign.at_us - self.campaign.timing.election_us if self.campaign else NEVER
+        if self.campaign:
+            return self.campaign.at_us - self.campaign.timing.election_us
+        return NEVER
 
     @property
     def misses_leader(self) -> bool:
@@ -114,7 +116,8 @@ class Record:
     def during(self, from_us: int, to_us: int) -> list[Status]:
         """The status at `from_us`, and the later ones up to and including `to_us`."""
         first = bisect_right(self.statuses, from_us, key=_SINCE) - 1
-        return self.statuses[first : bisect_right(self.statuses, to_us, key=_SINCE)]
+        end = bisect_right(self.statuses, to_us, key=_SINCE)
+        return self.statuses[first:end]
 
     def add(self, event: Event) -> None:
         """Record an event of this server, or what another server's event says about it."""
@@ -135,6 +138,7 @@ class Record:
                 absence.to_us = event.at_us
                 absence.ending = event.name
                 absence.may_have_ended_earlier = event.is_latest
+
         lasting = tuple(one for one in status.absences if one.ending is None)
         if event.name not in _ENDINGS or status.absence(event.name):
             return lasting
@@ -147,8 +151,9 @@ class Record:
             if status.role is Role.FOLLOWS:
                 from_us = max(from_us, status.since_us)
 
-        self.absences.append(Absence(event, from_us))
-        return (*lasting, self.absences[-1])
+        begun = Absence(event, from_us)
+        self.absences.append(begun)
+        return (*lasting, begun)
 
 
 def _finds_leader(event: Event) -> bool:
@@ -223,14 +228,15 @@ def records_of(events: Sequence[Event]) -> tuple[dict[str, Record], list[Leaders
 def _leaderships(events: Sequence[Event]) -> list[Leadership]:
     """A leadership begins with its election or, if no event shows that, with its first sign."""
     elected = {(event.server, event.term) for event in events if event.name == Name.BECOME_LEADER}
-    found = [Leadership(None, None, -NEVER, [])]
+    found = [Leadership(leader=None, term=None, from_us=-NEVER, events=[])]
     term = FIRST_TERM
+
     for event in events:
         leader = event.other if event.name == Name.FOLLOW else event.server
         is_sign = event.name == Name.FOLLOW or event.role is LaneRole.LEADER
         is_new = is_sign and event.term > term and (leader, event.term) not in elected
         if is_new or event.name == Name.BECOME_LEADER:
             term = event.term
-            found.append(Leadership(leader, term, event.at_us, []))
+            found.append(Leadership(leader, term, event.at_us, events=[]))
         found[-1].events.append(event)
     return found

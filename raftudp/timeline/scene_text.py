@@ -44,10 +44,14 @@ def wrap_lines(lines: Iterable[str], width: int) -> Iterator[str]:
 
 def _arrow_line(arrow: Arrow) -> str:
     lost = " (lost)" if Mark.LOST in arrow.marks else ""
-    return f"  {f'{arrow.sender} -> {arrow.receiver}':11}{arrow.label}{lost}"
+    route = f"{arrow.sender} -> {arrow.receiver}"
+    return f"  {route:11}{arrow.label}{lost}"
 
 
 def _log_line(log: LogEnd) -> str:
     words = [f"{term}:{text}" for term, text in log.entries]
-    words.insert(max(log.commit_index - log.first_index + 1, 0), "|")
-    return f"    {log.server}  {'… ' if log.first_index > 1 else ''}{' '.join(words)}"
+    committed_count = max(log.commit_index - log.first_index + 1, 0)
+    words.insert(committed_count, "|")
+    if log.first_index > 1:
+        words.insert(0, "…")
+    return f"    {log.server}  {' '.join(words)}"

@@ -173,7 +173,8 @@ def duration_text(duration_us: int) -> str:
     if seconds < 0.1:
         return f"{max(1, round(seconds * 1000))} ms"
     if seconds < 120:
-        return f"{round(seconds, 1 if seconds < 3 else 0):g} s"
+        digits = 1 if seconds < 3 else 0
+        return f"{round(seconds, digits):g} s"
 
     if seconds < 7200:
         minutes, rest_s = divmod(round(seconds), 60)
@@ -184,7 +185,9 @@ def duration_text(duration_us: int) -> str:
 
 
 def _failure_text(servers: Sequence[str], name: str) -> str:
-    return f"{listed(servers)} {_FAILURES[name].format(was='were' if servers[1:] else 'was')}"
+    verb = "were" if len(servers) > 1 else "was"
+    failure = _FAILURES[name].format(was=verb)
+    return f"{listed(servers)} {failure}"
 
 
 def _tell_absences(server: str, record: Record, end_us: int) -> Iterator[Sentence | Outage]:
@@ -222,7 +225,10 @@ def _facts(leadership: Leadership) -> Iterator[Sentence]:
             severity, text = _FACTS[event.name]
             text = text.format(server=event.server, other=event.other or "")
             yield Sentence(event.at_us, event.at_us, severity, text)
-        elif (loss := _loss_text(event)) and loss != told_loss:
+            continue
+
+        loss = _loss_text(event)
+        if loss and loss != told_loss:
             told_loss = loss
             yield Sentence(event.at_us, event.at_us, Severity.ERROR, loss)
 
@@ -246,9 +252,11 @@ def _election_text(
     if new.events[0].name != Name.BECOME_LEADER:
         return f"{leader} leads term {new.term}"
 
-    voters = _voters(old, new, records)
-    by = f" by {listed([*sorted(voters), 'itself'])}" if voters else ""
-    return f"{leader} was elected for term {new.term}{by}"
+    text = f"{leader} was elected for term {new.term}"
+    if voters := _voters(old, new, records):
+        names = [*sorted(voters), "itself"]
+        text += f" by {listed(names)}"
+    return text
 
 
 def _voters(old: Leadership, new: Leadership, records: Mapping[str, Record]) -> list[str]:
@@ -273,9 +281,11 @@ def _gaps(period: _Period) -> list[_Gap]:
     old, new, _, end_us = period
     fall = next((event for event in old.events if _needs_election(period, event)), None)
 
-    gaps = list(_silences(period, takewhile(lambda event: event is not fall, old.events)))
+    before_fall = takewhile(lambda event: event is not fall, old.events)
+    gaps = list(_silences(period, before_fall))
     if fall:
-        gaps.append(_noticed_gap(period, fall, period.leader_status(fall.at_us).heard_us))
+        heard_us = period.leader_status(fall.at_us).heard_us
+        gaps.append(_noticed_gap(period, fall, heard_us))
     if new and old.leader:
         # An election shows that a majority had not heard the leader.
         winner = period.status(new.leader, new.from_us - 1)
@@ -289,7 +299,8 @@ def _gaps(period: _Period) -> list[_Gap]:
         gaps[-1] = gaps[-1]._replace(is_upper_bound=is_upper_bound, needs_election=True)
     if gaps and gaps[-1].to_us == NEVER:
         ending = new.events[0].name if new else None
-        gaps[-1] = gaps[-1]._replace(to_us=new.from_us if new else end_us, ending=ending)
+        to_us = new.from_us if new else end_us
+        gaps[-1] = gaps[-1]._replace(to_us=to_us, ending=ending)
     return gaps
 
 
@@ -309,19 +320,24 @@ def _silences(period: _Period, events: Iterable[Event]) -> Iterator[_Gap]:
         pause = period.leader_status(at_us).absence(Name.PAUSED)
         pause_us = min(pause.to_us, period.end_us) - pause.from_us if pause else 0
         statuses = [record.at(at_us) for record in period.records.values()]
-        is_led = any(
-            s.role in {Role.LEADS, Role.FOLLOWS} and not s.absence(*_UNHEARD) for s in statuses
-        )
+        is_led = any(map(_has_leader, statuses))
         is_missed = any(status.misses_leader for status in statuses)
 
         if pause_us >= SILENT_US or (is_missed and not is_led):
-            gap = gap or _noticed_gap(period, event, period.status(event.server, at_us).heard_us)
+            if gap is None:
+                heard_us = period.status(event.server, at_us).heard_us
+                gap = _noticed_gap(period, event, heard_us)
         elif gap and is_led and at_us < election_us:
             yield gap._replace(to_us=at_us, ending=event.name)
             gap = None
 
     if gap:
         yield gap
+
+
+def _has_leader(status: Status) -> bool:
+    """Whether a server leads or follows, and the others can hear it."""
+    return status.role in {Role.LEADS, Role.FOLLOWS} and not status.absence(*_UNHEARD)
 
 
 def _noticed_gap(period: _Period, noticed: Event, heard_us: int) -> _Gap:
@@ -354,14 +370,17 @@ def _tell_gap(
     gap: _Gap, records: Mapping[str, Record], leader: str | None
 ) -> Iterator[Sentence | Outage]:
     logged = {server: record.at(gap.to_us) for server, record in records.items() if record.events}
-    is_shut_down = gap.ending is None and all(
-        status.absence(Name.STOPPED) for status in logged.values()
-    )
-    if (is_shut_down or not leader) and gap.to_us - gap.from_us < FIRST_ELECTION_US:
+    are_all_stopped = all(status.absence(Name.STOPPED) for status in logged.values())
+    is_shut_down = gap.ending is None and are_all_stopped
+    is_expected = is_shut_down or not leader
+    if is_expected and gap.to_us - gap.from_us < FIRST_ELECTION_US:
         return
 
     outage = Outage(None, gap.from_us, gap.to_us, gap.is_upper_bound)
-    duration = outage.duration + ("" if gap.ending or is_shut_down else " so far")
+    duration = outage.duration
+    if not gap.ending and not is_shut_down:
+        duration += " so far"
+
     is_proven = gap.needs_election or gap.ending == Name.BECOME_LEADER
     if leader and leader not in logged and not is_proven:
         # The servers whose logs we have may only have been cut off.
@@ -369,8 +388,9 @@ def _tell_gap(
         yield Sentence(gap.from_us, gap.to_us, Severity.WARNING, text)
         return
 
-    reasons = ", ".join(_reasons(gap, records, leader))
-    text = f"No leader for {duration}" + (f": {reasons}" if reasons else "")
+    text = f"No leader for {duration}"
+    if reasons := _reasons(gap, records, leader):
+        text += f": {', '.join(reasons)}"
     yield Sentence(gap.from_us, gap.to_us, Severity.ERROR, text)
     yield outage
 
@@ -381,28 +401,37 @@ def _reasons(gap: _Gap, records: Mapping[str, Record], leader: str | None) -> li
     for server, record in sorted(records.items()):
         statuses = record.during(gap.from_us, gap.to_us)
         if absences := [one for status in statuses for one in status.absences]:
-            absent[absences[0].evidence.name].append(server)
+            first_evidence = absences[0].evidence
+            absent[first_evidence.name].append(server)
     reasons = [_failure_text(servers, name) for name, servers in absent.items()]
 
     # A majority that runs and is connected does not campaign for so long.
     members = [one for one in records.values() if not one.at(gap.from_us).is_removed]
-    apart = []
-    for server, record in sorted(records.items()):
-        campaign = record.at(gap.to_us - 1).campaign
-        if campaign is None:
-            continue
-        since_us = gap.to_us - campaign.timing.silent_us
-        is_present = not any(one.absences for one in record.during(since_us, gap.to_us - 1))
-        if is_present and max(campaign.at_us, gap.from_us) < since_us:
-            apart.append(server)
+    apart = [server for server in sorted(records) if _has_campaigned_long(records[server], gap)]
     if len(apart) > max(1, len(members) // 2):
-        reasons.append(f"{listed(apart)} did not {'all ' if apart[2:] else ''}reach each other")
+        failure = "did not all reach" if len(apart) > 2 else "did not reach"
+        reasons.append(f"{listed(apart)} {failure} each other")
 
     if reasons or leader is None or leader not in records:
         return reasons
+
     own = records[leader].at(gap.to_us)
     if own.lost and own.lost.name == Name.QUORUM_UNHEARD:
         return [f"{leader} did not hear a majority"]
     if own.role is Role.LEADS and not gap.needs_election:
         return [f"the others did not hear {leader}"]
     return []
+
+
+def _has_campaigned_long(record: Record, gap: _Gap) -> bool:
+    """Whether a server was present and campaigned for more than `Timing.silent_us` until the gap
+    ended.
+    """
+    campaign = record.at(gap.to_us - 1).campaign
+    if campaign is None:
+        return False
+
+    since_us = gap.to_us - campaign.timing.silent_us
+    statuses = record.during(since_us, gap.to_us - 1)
+    is_present = not any(status.absences for status in statuses)
+    return is_present and max(campaign.at_us, gap.from_us) < since_us

@@ -46,7 +46,8 @@ def read_files(
             stream = cast("BinaryIO", _FollowedFile(name, file, has_ended))
 
         with stream:
-            for line in parsed(log_lines(stream, is_limited=False), selection):
+            texts = log_lines(stream, is_limited=False)
+            for line in parsed(texts, selection):
                 sources.arrivals.put(line)
         if name in followed:
             folders.note_end(name)
@@ -148,7 +149,8 @@ class _FollowedFile(io.RawIOBase):
         line may be cut.
         """
         start = self._file.tell() - len(self._last)
-        if os.pread(self._file.fileno(), len(self._last), start) != self._last:
+        read_again = os.pread(self._file.fileno(), len(self._last), start)
+        if read_again != self._last:
             self._file.seek(0)
             self._last = b""
             return b"\n"
@@ -175,4 +177,8 @@ class _FollowedFile(io.RawIOBase):
             named = Path(self._name).stat()
         except FileNotFoundError:
             return False
-        return named.st_size > 0 and not os.path.samestat(named, os.fstat(self._file.fileno()))
+        if named.st_size == 0:
+            return False
+
+        opened = os.fstat(self._file.fileno())
+        return not os.path.samestat(named, opened)

@@ -41,7 +41,8 @@ class Kubectl:
                 "kubectl is not on the PATH. Install it, or run this command where you use kubectl"
             )
         options = {"namespace": namespace, "context": context}
-        self._command = ["kubectl", *(f"--{name}={one}" for name, one in options.items() if one)]
+        flags = [f"--{name}={value}" for name, value in options.items() if value]
+        self._command = ["kubectl", *flags]
         self._lock = Lock()
         self._processes: set[subprocess.Popen[bytes]] = set()
         self._is_closed = False
@@ -86,13 +87,17 @@ class Kubectl:
                 with self._lock:
                     self._processes.discard(process)
 
+            if not process.returncode:
+                self._tell_once(rest)
+                return
+
             # The last line of a failure is for the caller: it is normal when a pod is deleted.
-            self._tell_once(rest[:-1] if process.returncode else rest)
-            if process.returncode:
-                errors.seek(0)
-                said = errors.read().decode(errors="replace").strip().rpartition("\n")[2]
-                why = printable(said) or f"exit code {process.returncode}"
-                raise KubectlError(f"`kubectl {words[0]}` failed: {why}")
+            self._tell_once(rest[:-1])
+            errors.seek(0)
+            error_text = errors.read().decode(errors="replace")
+            _, _, last_line = error_text.strip().rpartition("\n")
+            why = printable(last_line) or f"exit code {process.returncode}"
+            raise KubectlError(f"`kubectl {words[0]}` failed: {why}")
 
     def _tell_once(self, lines: list[str]) -> None:
         """Show each error line once, because a failed command is repeated every few seconds."""
@@ -128,7 +133,8 @@ class _ErrorRelay:
         """Stop the relay, and return the lines that were not shown."""
         self._ended.set()
         self._thread.join()
-        return self._rest().decode(errors="replace").strip().splitlines()
+        text = self._rest().decode(errors="replace")
+        return text.strip().splitlines()
 
     def _run(self) -> None:
         waiting = b""
@@ -138,11 +144,13 @@ class _ErrorRelay:
             waiting = self._rest()
 
     def _rest(self) -> bytes:
-        return os.pread(self._descriptor, os.fstat(self._descriptor).st_size, self._shown)
+        size = os.fstat(self._descriptor).st_size
+        return os.pread(self._descriptor, size, self._shown)
 
 
 def _show(data: bytes) -> None:
     # Python aborts at its end if a thread still writes to `sys.stderr`.
     with suppress(OSError):
         while data:
-            data = data[os.write(2, data) :]
+            written = os.write(2, data)
+            data = data[written:]

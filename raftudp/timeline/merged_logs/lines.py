@@ -107,7 +107,8 @@ def parsed(lines: Iterable[str], selection: Selection) -> Iterator[MergedLine]:
         if record is None and continued_level is None:
             record = _json_record(text) or _stamped_record(text, stamp)
 
-        if record and (at := time_of(record.fields)):
+        at = time_of(record.fields) if record else None
+        if record and at:
             inherited[pod] = _Inherited(at, record.indented_level)
             yield _merged(record, at, pod, selection)
         else:
@@ -118,6 +119,7 @@ def _text_record(text: str, pod: str | None) -> _Record | None:
     """Parse a line in the format of `--log-format text`. Returns None for any other line."""
     if not (found := TEXT_LINE.match(text)):
         return None
+
     stamp, server, message = found.group(1, 2, 3)
     if server == GATEWAY and pod:
         server = pod
@@ -142,7 +144,9 @@ def _json_record(text: str) -> _Record | None:
     level = str(fields.get("level", "")) or None
     if level is None or fields["event"] in _NEVER_FOLDED:
         return _Record(fields, level)
-    return _Record(fields, level, sentence=str(fields.get("message", "")) or None)
+
+    message = str(fields.get("message", ""))
+    return _Record(fields, level, sentence=message or None)
 
 
 def _stamped_record(text: str, stamp: str | None) -> _Record | None:
@@ -190,4 +194,7 @@ def _server_of(fields: Mapping[str, Any], pod: str | None) -> str:
 
 
 def _level_in_text(message: str) -> str:
-    return next((level for level in WARNINGS if message.startswith(f"{level.upper()}: ")), "info")
+    for level in WARNINGS:
+        if message.startswith(f"{level.upper()}: "):
+            return level
+    return "info"

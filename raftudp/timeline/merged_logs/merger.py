@@ -75,10 +75,12 @@ class LogMerger:
         self._rows.make_room_for(line.server)
         if server := line.ready_server:
             self._ready[server] = max(line.at, self._ready.get(server, NO_TIME))
+
         if line.texts:
             due_s = now_s + self._new_wait_s
             self._quiet_s = now_s + QUIET_S
-            heapq.heappush(self._held, _HeldLine(line.at, next(self._numbers), due_s, line))
+            held = _HeldLine(line.at, next(self._numbers), due_s, line)
+            heapq.heappush(self._held, held)
 
     def expect_past(self, now_s: float) -> None:
         """Hold back the output for the next `PAST_WAIT_S` seconds, because older log lines are
@@ -94,16 +96,23 @@ class LogMerger:
             yield from self._rows.of(line)
 
     def _due_lines(self, now_s: float) -> Iterator[MergedLine]:
-        held = self._held
-        while held and (
-            now_s >= max(self._past_ends_s, held[0].due_s) or len(held) > MERGED_LINES_MAXIMUM
-        ):
-            line = heapq.heappop(held).line
+        while self._held:
+            due_s = max(self._past_ends_s, self._held[0].due_s)
+            is_overfull = len(self._held) > MERGED_LINES_MAXIMUM
+            if now_s < due_s and not is_overfull:
+                break
+
+            line = heapq.heappop(self._held).line
             if line.is_note:
                 line = line._replace(at=max(line.at, self._shown))
             if line.without_advice and line.at < self._ready.get(line.server, NO_TIME):
                 line = line._replace(texts=line.without_advice)
             self._shown = line.at
-            yield from self._repetitions.fold(line) if self._folds else [line]
+
+            if self._folds:
+                yield from self._repetitions.fold(line)
+            else:
+                yield line
+
         if now_s >= self._quiet_s:
             yield from self._repetitions.counts()

@@ -77,12 +77,15 @@ class PodLogs:
 
     def read(self) -> None:
         self._update_all(self._first)
+
         has_warned = False
         while self._follows:
             try:
                 for line in self._kubectl.lines(*_LIST, "--watch", "--output-watch-events"):
                     event = json.loads(line)
-                    if event["type"] != "ERROR" and (pod := pod_of(event["object"])):
+                    if event["type"] == "ERROR":
+                        continue
+                    if pod := pod_of(event["object"]):
                         self._update(pod, is_gone=event["type"] == "DELETED")
                         has_warned = False
             except KubectlError as error:
@@ -103,7 +106,8 @@ class PodLogs:
 
     def _list(self) -> list[Pod]:
         # No --request-timeout: with it, kubectl in a pod does not use the service account.
-        items = json.loads("".join(self._kubectl.lines(*_LIST)))["items"]
+        output = "".join(self._kubectl.lines(*_LIST))
+        items = json.loads(output)["items"]
         return [pod for pod in map(pod_of, items) if pod]
 
     def _update_all(self, pods: list[Pod]) -> None:
@@ -115,12 +119,14 @@ class PodLogs:
     def _update(self, pod: Pod, *, is_gone: bool) -> None:
         if pod.stateful_set != self._stateful_set:
             return
+
         with self._changed:
             old = self._pods.get(pod.uid)
             self._pods[pod.uid] = pod
             self._present = self._present - {pod.uid} if is_gone else self._present | {pod.uid}
             self._changed.notify_all()
         self._tell(old, pod, is_gone=is_gone)
+
         for container in pod.containers.keys() - self._known:
             self._known.add(container)
             self._sources.arrivals.put(PastExpected())
@@ -153,10 +159,12 @@ class PodLogs:
         last = NO_TIME
         has_warned = False
         pod = self._pods[uid]
+
         while container in pod.containers and uid in self._present:
             end = pod.containers[container]
             failure = None
             has_news = False
+
             try:
                 for line in parsed(self._new_lines(pod, container), self._selection):
                     self._sources.arrivals.put(line)
@@ -183,7 +191,8 @@ class PodLogs:
 
         if end := pod.containers.get(container):
             at = max(end.at or last, last)
-            self._note(pod.name, at, end.text, "warning" if end.exit_code else "info")
+            level = "warning" if end.exit_code else "info"
+            self._note(pod.name, at, end.text, level)
 
     def _next_state(self, pod: Pod) -> Pod:
         """Wait up to `RETRY_S` for a change of the pod, and return its latest state."""
@@ -207,11 +216,15 @@ class PodLogs:
             if (at := time_of({"timestamp": stamp})) is None:
                 continue
 
-            place = (at, stamp.partition(".")[2].rstrip("Z").ljust(9, "0"))
+            _, _, fraction = stamp.partition(".")
+            nanoseconds = fraction.rstrip("Z").ljust(9, "0")
+            place = (at, nanoseconds)
+
             with self._changed:
                 spans = self._spans[pod.name]
                 if any(one is not own and one.first <= place <= one.last for one in spans):
                     continue
+
                 if own is None:
                     own = _Span(place, place)
                     spans.append(own)

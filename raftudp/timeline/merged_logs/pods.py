@@ -58,29 +58,24 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
     """Read a pod from kubectl's JSON. Returns None if the pod is not that of a replica."""
     metadata = item["metadata"]
     status = item.get("status", {})
-    if not any(
-        one["name"] == CONTAINER and "serve" in one.get("args", ())
-        for one in item["spec"]["containers"]
-    ):
+    if not any(map(_runs_replica, item["spec"]["containers"])):
         return None
 
-    own: Mapping[str, Any] = next(
-        (one for one in status.get("containerStatuses", ()) if one["name"] == CONTAINER), {}
-    )
+    own = _replica_status(status)
     state = own.get("state", {})
     last = own.get("lastState", {}).get("terminated", {})
-    containers: dict[str, ContainerEnd | None] = {
-        end["containerID"]: ContainerEnd(
-            _time(end.get("finishedAt")), end["exitCode"], end.get("reason")
-        )
-        for end in (last, state.get("terminated", {}))
-        if end.get("containerID")
-    }
+
+    containers: dict[str, ContainerEnd | None] = {}
+    for end in (last, state.get("terminated", {})):
+        if container_id := end.get("containerID"):
+            ended_at = _time(end.get("finishedAt"))
+            containers[container_id] = ContainerEnd(ended_at, end["exitCode"], end.get("reason"))
     if "running" in state and own.get("containerID"):
         containers[own["containerID"]] = None
 
     if deleted_at := _time(metadata.get("deletionTimestamp")):  # the end of the grace period
         deleted_at -= timedelta(seconds=metadata.get("deletionGracePeriodSeconds", 0))
+
     ready = [
         _time(one.get("lastTransitionTime"))
         for one in status.get("conditions", ())
@@ -92,6 +87,7 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
         if (one["type"], one["status"]) == ("PodScheduled", "False")
     )
 
+    waiting = state.get("waiting", {})
     stateful_set, _, _ordinal = metadata["name"].rpartition("-")
     return Pod(
         name=metadata["name"],
@@ -100,12 +96,25 @@ def pod_of(item: Mapping[str, Any]) -> Pod | None:
         release=metadata.get("labels", {}).get("app.kubernetes.io/instance", ""),
         containers=containers,
         previous=last.get("containerID"),
-        waits_for=state.get("waiting", {}).get("reason") or None,
+        waits_for=waiting.get("reason") or None,
         is_pending=status.get("phase") == "Pending",
         why_no_node=next(unscheduled, None),
         deleted_at=deleted_at,
         ready_at=ready[0] if ready and not deleted_at else None,
     )
+
+
+def _runs_replica(container: Mapping[str, Any]) -> bool:
+    return container["name"] == CONTAINER and "serve" in container.get("args", ())
+
+
+def _replica_status(pod_status: Mapping[str, Any]) -> Mapping[str, Any]:
+    """The status of the replica's container. Empty if Kubernetes reports none."""
+    status: Mapping[str, Any]
+    for status in pod_status.get("containerStatuses", ()):
+        if status["name"] == CONTAINER:
+            return status
+    return {}
 
 
 def chosen_stateful_set(pods: Sequence[Pod], release: str | None) -> str:
@@ -127,7 +136,8 @@ def chosen_stateful_set(pods: Sequence[Pod], release: str | None) -> str:
 
     if len(chosen) != 1:
         problem = "there are several clusters" if chosen else f"there is no release {release!r}"
-        choices = "".join(f"\n--release {name}" for name in sorted(chosen or names))
+        candidates = sorted(chosen or names)
+        choices = "".join(f"\n--release {name}" for name in candidates)
         raise KubectlError(f"{problem} in the namespace. Choose one:{choices}")
     return chosen.pop()
 

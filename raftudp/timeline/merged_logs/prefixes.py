@@ -56,17 +56,30 @@ class PrefixRemover:
 
     def _without_words(self, line: str) -> tuple[str | None, str]:
         found = TEXT_LINE.search(line)
-        if found and _WORDS.fullmatch(prefix := line[: found.start()]):
-            words = re.sub(_COLOUR, "", prefix).split()
-            names = [word for word in words if _NAMES.fullmatch(word)]
-            source = names[-2:][0] if names else None  # the container follows the pod
+        prefix = line[: found.start()] if found else ""
+        if found and _WORDS.fullmatch(prefix):
+            source = _pod_in(prefix)
             if len(self._sources) < _PREFIXES_MAXIMUM:
                 self._sources[prefix] = source
             return source, found[0]
-        for prefix, source in self._sources.items():
-            if line.startswith(prefix):
-                return source, line.removeprefix(prefix)
+
+        for known_prefix, source in self._sources.items():
+            if line.startswith(known_prefix):
+                return source, line.removeprefix(known_prefix)
         return None, line
+
+
+def _pod_in(prefix: str) -> str | None:
+    """The pod that a prefix of stern names, if any."""
+    words = re.sub(_COLOUR, "", prefix).split()
+    names = [word for word in words if _NAMES.fullmatch(word)]
+    match names:
+        case [*_, pod, _container]:
+            return pod
+        case [pod]:
+            return pod
+        case _:
+            return None
 
 
 def _unwrapped(text: str) -> str:

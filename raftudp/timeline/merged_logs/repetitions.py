@@ -87,7 +87,8 @@ class Repetitions:
             self._run = run = self._runs.setdefault(key, _Run(line.at, line))
             run.count += 1
             self._folded = [line] if run.count > SHOWN else []
-            if run.count == SHOWN + 1 or _longest_ms(line) > _longest_ms(run.slowest):
+            is_first_hidden = run.count == SHOWN + 1
+            if is_first_hidden or _longest_ms(line) > _longest_ms(run.slowest):
                 run.slowest = line
 
         if not self._folded:
@@ -103,11 +104,13 @@ class Repetitions:
             if self._folded and text in self._run.advice:
                 self._folded.append(line)
                 return
+
             self._run.advice.add(text)
             if self._folded:  # its advice is new, so it was no repetition
                 self._run.count -= 1
                 yield from self._folded
                 self._folded = []
+
         yield line
 
     def counts(self) -> Iterator[MergedLine]:
@@ -118,7 +121,8 @@ class Repetitions:
             yield from self._count(run)
 
     def _count(self, run: _Run) -> Iterator[MergedLine]:
-        if (count := run.count - SHOWN) > 0:
+        count = run.count - SHOWN
+        if count > 0:
             line = run.slowest
             which = ", the slowest" if count > 1 and _durations_ms(line) else ""
             text = f"({count} more since {run.began:%H:%M:%S}{which}) {line.texts[0]}"

@@ -62,6 +62,7 @@ class Rows:
         start = self._painted(f"{clock:12}", _DIM) + "  "
         start += self._painted(f"{line.server:{self._width}}", self._colour_of(line.server))
         colour = _text_colour(line)
+
         for text in self._wrapped(line):
             yield f"{start}  {self._painted(text, colour)}"
             start = " " * (14 + self._width)
@@ -73,7 +74,8 @@ class Rows:
         room = self._columns() - 16 - self._width
         for text in line.texts:
             indent = INDENT if text.startswith(INDENT) else ""
-            if _TEXT_COLUMNS_MINIMUM <= room < len(text) and (not indent or _PARAGRAPH.match(text)):
+            needs_wrapping = _TEXT_COLUMNS_MINIMUM <= room < len(text)
+            if needs_wrapping and (not indent or _PARAGRAPH.match(text)):
                 yield from textwrap.wrap(
                     text,
                     room,

@@ -51,6 +51,7 @@ class Sources:
     def _run(self, name: str, read: Callable[[], None]) -> None:
         problem = f"{name} can't be read to its end"
         is_complete = False
+
         try:
             read()
             is_complete = True
@@ -59,6 +60,7 @@ class Sources:
         finally:
             if not is_complete:
                 self.arrivals.put(Problem(problem))
+
             with self._lock:
                 self._running -= 1
                 is_last = not self._running
