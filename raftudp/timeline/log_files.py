@@ -119,8 +119,8 @@ def log_lines(file: BinaryIO, *, is_limited: bool = True) -> Iterator[str]:
         source: Chunks = _Limited(stream) if is_limited else stream
 
         # A damaged line must not hide the rest of a log.
-        texts = decode_stream(source, errors="replace")
-        texts = map(_without_holes, texts)
+        decoded = decode_stream(source, errors="replace")
+        texts = map(_without_holes, decoded)
         for line in split_lines(_refusing_array(texts)):
             if line.strip():
                 yield line

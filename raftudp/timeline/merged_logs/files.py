@@ -46,8 +46,7 @@ def read_files(
             stream = cast("BinaryIO", _FollowedFile(name, file, has_ended))
 
         with stream:
-            texts = log_lines(stream, is_limited=False)
-            for line in parsed(texts, selection):
+            for line in parsed(log_lines(stream, is_limited=False), selection):
                 sources.arrivals.put(line)
         if name in followed:
             folders.note_end(name)

@@ -110,8 +110,8 @@ def _runs_replica(container: Mapping[str, Any]) -> bool:
 
 def _replica_status(pod_status: Mapping[str, Any]) -> Mapping[str, Any]:
     """The status of the replica's container. Empty if Kubernetes reports none."""
-    status: Mapping[str, Any]
-    for status in pod_status.get("containerStatuses", ()):
+    statuses: Sequence[Mapping[str, Any]] = pod_status.get("containerStatuses", ())
+    for status in statuses:
         if status["name"] == CONTAINER:
             return status
     return {}
