@@ -6,7 +6,7 @@ raises only a `RemoteError`.
 """
 
 from enum import StrEnum
-from typing import Final, NamedTuple, Protocol, Self
+from typing import Final, NamedTuple, Protocol
 
 
 class Diagnosis(Protocol):
@@ -44,20 +44,13 @@ class RaftudpError(Exception):
     """The diagnosis of the cluster, if a problem of the cluster caused this error; otherwise None.
     The error message then ends with the advice of the diagnosis.
     """
-    outcome = ""
-    """The beginning of the error message, which says what happened to the request. It is only
-    meaningful if there is a `finding`.
-    """
-    setting: tuple[str, str] | None = None
-    """The name of the setting that caused the error, such as `data_directory`, and a description of
-    its problem. None if the error is not about one setting.
-    """
     is_overload = False
     """Whether the error was caused by too many requests."""
-    is_final = False
-    """Whether every retry of the call by this client would fail in the same way. Read this flag
-    through the function `is_passing`.
-    """
+
+    _is_final = False
+    """Whether every retry of the call by this client would fail in the same way."""
+    _outcome_text = ""
+    _setting: tuple[str, str] | None = None
 
     def __init__(
         self,
@@ -74,39 +67,12 @@ class RaftudpError(Exception):
         if is_overload:
             self.is_overload = True
         if is_final:
-            self.is_final = True
+            self._is_final = True
 
     def __reduce__(self) -> tuple[object, ...]:
         # By default, pickle calls the class with `args`. That fails for errors whose constructor
         # takes more, and a `multiprocessing.Pool` then waits for ever for the result.
         return _rebuilt, (type(self), self.args), self.__dict__
-
-    @classmethod
-    def of_setting(cls, name: str, problem: str) -> Self:
-        """Create an error about one setting. The message begins with its command-line option."""
-        error = cls(f"--{name.replace('_', '-')}: {problem}")
-        error.setting = name, problem
-        return error
-
-    def because(self, why: RaftudpError | str) -> Self:
-        """Append the reason `why` to this error's message, and return this error. If `why` is an
-        error, its `finding` and its flags are copied too.
-        """
-        if isinstance(why, RaftudpError):
-            self.finding = why.finding
-            self.outcome = f"{self}{why.outcome}"
-            self.is_overload = why.is_overload
-            self.is_final = why.is_final
-        self.args = (f"{self}{why}",)
-        return self
-
-    @property
-    def without_advice(self) -> str:
-        """The error message without the advice of `finding` and without the final period, for use
-        inside another sentence.
-        """
-        text = str(self) if self.finding is None else self.outcome + self.finding.problem
-        return text.removesuffix(".")
 
 
 def _rebuilt(kind: type[RaftudpError], arguments: tuple[object, ...]) -> RaftudpError:
@@ -302,8 +268,7 @@ class NoAnswer(ClientError):
     (a majority lost its data) and `total-loss` (all servers did).
     """
 
-    route = UNKNOWN_ROUTE
-    """After a request to one server, what is known about the way there."""
+    _route = UNKNOWN_ROUTE
 
     def __init__(
         self,
@@ -317,7 +282,7 @@ class NoAnswer(ClientError):
     ) -> None:
         super().__init__(message, finding=finding, is_overload=is_overload, is_final=is_final)
         self.reason = reason
-        self.route = route
+        self._route = route
 
 
 class NameNotResolved(NoAnswer):
@@ -371,3 +336,67 @@ class FoundingError(ClientError):
 
 class RecoveryError(ClientError):
     """A cluster was not recovered, or not completely. The text says what to do."""
+
+
+# ---- what only raftudp needs of an error: these are no methods, because users hold the errors
+
+
+def setting_error[ErrorT: RaftudpError](kind: type[ErrorT], name: str, problem: str) -> ErrorT:
+    """Create an error about one setting. The message begins with its command-line option."""
+    option = name.replace("_", "-")
+    error = kind(f"--{option}: {problem}")
+    error._setting = name, problem
+    return error
+
+
+def setting_of(error: RaftudpError) -> tuple[str, str] | None:
+    """The name of the setting that caused the error, such as `data_directory`, and a description of
+    its problem. None if the error is not about one setting.
+    """
+    return error._setting
+
+
+def with_reason[ErrorT: RaftudpError](error: ErrorT, why: RaftudpError | str) -> ErrorT:
+    """Append `why` to the message of `error`, and return `error`. If `why` is an error, its
+    `finding` and its flags are copied too.
+    """
+    if isinstance(why, RaftudpError):
+        error.finding = why.finding
+        error._outcome_text = f"{error}{why._outcome_text}"
+        error.is_overload = why.is_overload
+        error._is_final = why._is_final
+
+    error.args = (f"{error}{why}",)
+    return error
+
+
+def outcome_text(error: RaftudpError) -> str:
+    """The beginning of the error's message, which says what happened to the request. It is only
+    meaningful if the error has a `finding`.
+    """
+    return error._outcome_text
+
+
+def without_advice(error: RaftudpError) -> str:
+    """The error's message without the advice of its `finding` and without the final period, for use
+    inside another sentence.
+    """
+    if error.finding is None:
+        text = str(error)
+    else:
+        text = error._outcome_text + error.finding.problem
+    return text.removesuffix(".")
+
+
+def route_of(error: NoAnswer) -> Route:
+    """After a request to one server, what is known about the way there."""
+    return error._route
+
+
+def is_passing(error: ClientError) -> bool:
+    """Whether the same call of the same client can succeed later.
+
+    This includes errors that last until an administrator acts, such as a lost quorum or a full
+    store: the client continues afterwards. Any other error needs a new client or another program.
+    """
+    return isinstance(error, NoAnswer | NotDone | OutcomeUnknown) and not error._is_final

@@ -12,7 +12,7 @@ import click
 from raftudp.cli.supervisor import FAILED, SupervisedCommand, Supervisor, marker_option
 from raftudp.client.blocking_client import Client
 from raftudp.client.calls import LOCK_TTL_S, TIMEOUT_S, TIMEOUT_S_MAXIMUM
-from raftudp.client.locks.held_lock import Held
+from raftudp.client.locks.held_lock import Held, progress_of
 from raftudp.client.locks.leader_loop import wait_for
 from raftudp.client.locks.lock_progress import key_of
 from raftudp.common.program import (
@@ -183,7 +183,8 @@ def _run_forever(
 
 
 def _until_us(held: Held) -> int:
-    return 0 if held.progress.is_lost else held.progress.until_us
+    progress = progress_of(held)
+    return 0 if progress.is_lost else progress.until_us
 
 
 def _say(text: str) -> None:

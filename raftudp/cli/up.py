@@ -34,7 +34,12 @@ from raftudp.operations.administration.administrative_command import CommandSett
 from raftudp.operations.administration.cluster_creation import create_cluster
 from raftudp.operations.local.controls import Controls
 from raftudp.operations.local.kept_directory import BASE_PORT, REPLICAS, KeptDirectory
-from raftudp.operations.local.local_cluster import LocalCluster
+from raftudp.operations.local.local_cluster import (
+    LocalCluster,
+    initialize,
+    processes_of,
+    wait_until_answering,
+)
 from raftudp.operations.local.process_failure import ProcessFailure
 from raftudp.operations.local.process_manager import CREATION_TIMEOUT_S, ProcessManager
 from raftudp.operations.local.temporary_directory import TemporaryDirectory, remove_abandoned
@@ -162,7 +167,7 @@ def up(
             finally:
                 with undisturbed():
                     failures = _failures(cluster)
-                    cluster.processes.end()
+                    processes_of(cluster).end()
         _tell_failures(failures, directory.path)
         keeps_files = bool(failures)
     except ConfigurationError as error:
@@ -267,7 +272,7 @@ def _up(
     for path in remove_abandoned():
         output.note(f"removed the files of an earlier run that was killed: {path}")
 
-    cluster.processes.prepare()
+    processes_of(cluster).prepare()
     before = _content_before(cluster, directory, output)
     if isinstance(directory, KeptDirectory):
         directory.settle()
@@ -277,12 +282,12 @@ def _up(
     has_piped_input = not no_shell and is_pipe(STANDARD_INPUT)
     progress = nullcontext if has_piped_input else output.progress
     with progress("starting the replicas"):
-        cluster.processes.start_all()
+        processes_of(cluster).start_all()
 
     with cluster.client() as client, ExitStack() as until_end:
         doing = "creating the cluster" if before is None else "waiting for the cluster"
         with progress(doing):
-            cluster.wait_until_answering(cluster.names)
+            wait_until_answering(cluster, cluster.names)
             if before is None:
                 _create(cluster, client, output)
             else:
@@ -290,7 +295,7 @@ def _up(
 
         controls = Controls(cluster)
         if not commands:
-            if not cluster.processes.has_disks:
+            if not processes_of(cluster).has_disks:
                 output.note(_IN_MEMORY)
             gateway, note = _start_gateway(cluster, controls, gateway_port, until_end)
             is_recorded = _record(cluster, gateway, until_end, output)
@@ -344,7 +349,7 @@ def _create(cluster: LocalCluster, client: Client, output: Output) -> None:
     """Create the cluster, and print its addresses and directory."""
     settings = CommandSettings(CREATION_TIMEOUT_S, prompt=Prompt.SHELL_OF_UP)
     try:
-        created = cluster.create(client, settings)
+        created = initialize(cluster, client, settings)
     except FoundingError as error:
         have_data = any(report.answer and report.answer.cluster for report in client.status())
         if cluster.marker_file.exists() or not have_data:
@@ -355,7 +360,7 @@ def _create(cluster: LocalCluster, client: Client, output: Output) -> None:
     for notice in created.notices:
         output.note(notice)
     output.note(f"{created.text}: {_places(cluster)}")
-    if cluster.processes.has_disks:
+    if processes_of(cluster).has_disks:
         output.note(f"key, marker file, logs and data: {cluster.directory}")
     else:
         output.note(f"key, marker file and logs, until this ends: {cluster.directory}")
@@ -409,7 +414,7 @@ def _sleep(cluster: LocalCluster, pause_s: float) -> None:
 
 def _tell_set_aside(cluster: LocalCluster, output: Output) -> None:
     """Print the folders, if any, into which replicas have moved data that they no longer use."""
-    if folders := cluster.processes.set_aside():
+    if folders := processes_of(cluster).set_aside():
         output.note(SET_ASIDE.found(folders=", ".join(folders)).text)
 
 
@@ -505,8 +510,8 @@ def _watch(cluster: LocalCluster, output: Output) -> None:
     with suppress(KeyboardInterrupt, Ended):
         told: set[str] = set()
         while True:
-            for name in cluster.processes.ended() - told:
-                failure = cluster.processes.failure(name)
+            for name in processes_of(cluster).ended() - told:
+                failure = processes_of(cluster).failure(name)
                 how = "has ended" if failure is None else failure.text
                 output.note(f"{name} {how}; its log is {cluster.directory}/{name}.log")
                 told.add(name)
@@ -515,7 +520,7 @@ def _watch(cluster: LocalCluster, output: Output) -> None:
 
 def _failures(cluster: LocalCluster) -> dict[str, ProcessFailure]:
     """Return the failure of each replica process that has failed, by replica name."""
-    found = {name: cluster.processes.failure(name) for name in cluster.names}
+    found = {name: processes_of(cluster).failure(name) for name in cluster.names}
     return {name: failure for name, failure in found.items() if failure is not None}
 
 

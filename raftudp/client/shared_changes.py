@@ -2,6 +2,7 @@
 
 from raftudp.client.results import Change
 from raftudp.core.store.keys.changes import KeyChange
+from raftudp.core.store.keys.items import with_numbers
 
 
 class SharedChanges(tuple[KeyChange, ...]):
@@ -31,5 +32,5 @@ def as_change(change: KeyChange, *, more: bool) -> Change:
     made = Change(key, value, revision, more)
     # A new key needs no numbers.
     if value is None or create_revision != revision or version > 1 or lease:
-        return made.with_numbers((create_revision, version, lease))
+        return with_numbers(made, (create_revision, version, lease))
     return made

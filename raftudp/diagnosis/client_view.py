@@ -12,7 +12,7 @@ from raftudp.diagnosis.commands import Remedy
 from raftudp.diagnosis.failed_request import resolve_advice, with_errors
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.reports import Explanation, ServerExplanation, ServerReport, send_errors_of
-from raftudp.errors import ClientError
+from raftudp.errors import ClientError, without_advice
 from raftudp.formats.wire.replica_states import LEADER
 from raftudp.system.kubernetes.pod_names import set_and_ordinal
 from raftudp.system.network.addresses import is_numeric
@@ -114,7 +114,7 @@ class ClientView(NamedTuple):
         if error is None and not silent:
             return Finding.of(Cause.NONE, f"{read}, and all servers answer this client.")
 
-        found = Finding.note(f"{read}: {error.without_advice}." if error else f"{read}.")
+        found = Finding.note(f"{read}: {without_advice(error)}." if error else f"{read}.")
 
         # The cluster has named its members, so only the other addresses can be mistakes.
         if strangers := [one for one in silent if one.report.name is None]:

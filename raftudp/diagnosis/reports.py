@@ -5,7 +5,7 @@ from typing import NamedTuple, Self
 
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.diagnosis.causes import Cause
-from raftudp.errors import ClientError, NoAnswer
+from raftudp.errors import ClientError, NoAnswer, route_of
 from raftudp.formats.wire.client_messages import StatusAnswer
 
 
@@ -55,7 +55,7 @@ def failure_report(
     """The report about a server that did not answer."""
     if isinstance(error, ClientError) and error.finding is not None:
         cause = error.finding.cause
-    send_error = error.route.send_error if isinstance(error, NoAnswer) else None
+    send_error = route_of(error).send_error if isinstance(error, NoAnswer) else None
 
     text = _ErrorText(error, cause=cause, send_error=send_error)
     return ServerReport(server, name, None, text)

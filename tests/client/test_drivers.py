@@ -5,7 +5,7 @@ import asyncio
 import pydoc
 import re
 from typing import Any
-from unittest.mock import AsyncMock, Mock, create_autospec, patch
+from unittest.mock import AsyncMock, patch
 
 import pytest
 
@@ -52,14 +52,6 @@ def test_update_passes_on_the_stop_iteration_of_its_function(silent_server: str)
         state_of(client).result_of = AsyncMock(return_value=Found(None, 1))
         with pytest.raises(StopIteration):
             client.update("a", lambda _: next(iter(())))
-
-
-def test_mocks_have_the_methods_that_the_reference_leaves_out(silent_server: str) -> None:
-    """They are documented elsewhere, and are not for applications."""
-    assert "advance_revision" not in api_reference.members(Client)
-    with Client(silent_server) as client:
-        for one in (Mock(spec=client), create_autospec(Client, instance=True)):
-            assert hasattr(one, "advance_revision")
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])

@@ -12,6 +12,7 @@ import pytest
 
 from raftudp import AsyncClient, ChangesLost, Client, ClientError, Compacted, Item, NotDone
 from raftudp.client.steps import AdminSteps
+from raftudp.core.store.keys.items import with_numbers
 from raftudp.formats.wire.admin_messages import ForceSkip, SkipCommand
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
@@ -120,7 +121,7 @@ def test_a_skip_is_forced_only_on_request() -> None:
 
 def test_an_item_is_still_a_tuple_of_three() -> None:
     """Its other attributes are not compared or unpacked, but all kinds of copies keep them."""
-    item = Item(b"k", b"v", 9).with_numbers((4, 3, -7))
+    item = with_numbers(Item(b"k", b"v", 9), (4, 3, -7))
     assert item == Item(b"k", b"v", 9) == (b"k", b"v", 9)
     assert hash(item) == hash((b"k", b"v", 9))
     assert repr(item) == "Item(key=b'k', value=b'v', revision=9)"
@@ -149,7 +150,6 @@ def test_a_list_names_its_revision(servers: ScriptedServers) -> None:
     [
         (NotDone, "is_overload", True),
         (NotDone, "finding", "a diagnosis"),
-        (NotDone, "is_final", True),
         (Compacted, "revision", 7),
         (ChangesLost, "begins_after", 7),
     ],

@@ -7,14 +7,13 @@ import pytest
 from raftudp.client import admin_calls, calls
 from raftudp.client.keys.transactions import put_with_lease
 from raftudp.client.locks.lock_progress import key_of
-from raftudp.client.passing_errors import is_passing
 from raftudp.client.requests import ClientOperation, Get, ListKeys, Question
 from raftudp.client.results import Found, Listing, Swapped, Transacted, Written
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import Put, PutWithTtl
 from raftudp.core.store.keys.commands import Compare, DeleteRange, Relation, Target, Txn
 from raftudp.core.store.state_machine import ReplicatedState
-from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
+from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, is_passing
 from raftudp.formats.encoding.records import decode_command
 from raftudp.formats.wire.client_messages import (
     Answer,

@@ -8,7 +8,7 @@ from raftudp.client.results import Change, Changes, Listing, RangeKeys
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.changes import KeyChange
 from raftudp.core.store.keys.commands import Failure
-from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.items import Item, with_numbers
 from raftudp.errors import ChangesLost, FutureRevision, InvalidRequest
 
 CLUSTER = Cluster(b"c" * 16, 3, b"e" * 16)
@@ -45,7 +45,7 @@ def test_empty_contents_have_a_position_at_once() -> None:
 
 def test_a_change_has_the_numbers_of_its_key() -> None:
     """It still unpacks into four."""
-    progress = started(Item(b"a", b"1", 4).with_numbers((2, 3, 77)))
+    progress = started(with_numbers(Item(b"a", b"1", 4), (2, 3, 77)))
     changes = (
         KeyChange(b"a", b"", 10, 2, 4, 0),
         KeyChange(b"a", None, 11),

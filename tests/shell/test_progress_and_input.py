@@ -275,8 +275,8 @@ def test_up_starts_without_progress_if_its_shell_gets_a_pipe(
     has_progress: bool,
 ) -> None:
     cluster = MagicMock()
-    cluster.processes.start_all = messages.wait
-    cluster.wait_until_answering = lambda _: messages.wait()
+    up.processes_of(cluster).start_all = messages.wait
+    monkeypatch.setattr(up, "wait_until_answering", lambda *_: messages.wait())
     monkeypatch.setattr(up, "remove_abandoned", list)
     monkeypatch.setattr(up, "_content_before", Mock(return_value=None))
     monkeypatch.setattr(up, "_create", Mock(side_effect=NotDone(REASON)))

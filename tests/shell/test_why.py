@@ -10,7 +10,14 @@ from raftudp.diagnosis.advice import QUORUM_LOST
 from raftudp.diagnosis.certificate_reports import CertificateReport
 from raftudp.diagnosis.failed_request import Condition
 from raftudp.diagnosis.places import Places, Prompt
-from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown
+from raftudp.errors import (
+    ClientError,
+    NoAnswer,
+    NotDone,
+    OutcomeUnknown,
+    with_reason,
+    without_advice,
+)
 from raftudp.limits import CERTIFICATE_REPORT_PREFIX
 from raftudp.operations.local.process_failure import ProcessFailure
 from raftudp_shell.printing.command_results import ExitStatus
@@ -94,13 +101,13 @@ def test_an_error_has_advice_for_its_reader(
     idle: Client, capsys: Captured, condition: Condition
 ) -> None:
     """The shell shows no Python code, and at its prompt no command for a terminal."""
-    error = NotDone("not done: ").because(error_for(condition))
+    error = with_reason(NotDone("not done: "), error_for(condition))
     with failing(error, "put"):
         run(idle, "put a 1")
     assert capsys.readouterr().err.endswith(("What to do: check the addresses.\n", " -c status\n"))
     with failing(error, "put"):
         run(idle, "put a 1", places=Places(prompt=Prompt.SHELL))
-    told = f"{error.without_advice}. Type 'status' to see what to do\n"
+    told = f"{without_advice(error)}. Type 'status' to see what to do\n"
     assert capsys.readouterr().err.endswith(told) and "raftudp" not in told
 
 
@@ -108,8 +115,8 @@ def test_an_error_has_advice_for_its_reader(
     ("line", "error", "told"),
     [
         ("get a", error_for(), ""),
-        ("put a 1", NotDone("not done: ").because(error_for()), "not done: "),
-        ("put a 1", OutcomeUnknown("unknown: ", "1").because(error_for()), "unknown: "),
+        ("put a 1", with_reason(NotDone("not done: "), error_for()), "not done: "),
+        ("put a 1", with_reason(OutcomeUnknown("unknown: ", "1"), error_for()), "unknown: "),
     ],
 )
 def test_a_failed_command_has_the_advice_of_status(

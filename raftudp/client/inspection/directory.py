@@ -11,7 +11,7 @@ from raftudp.diagnosis.advice import HINT_FOREIGN, HINT_WRONG_REPLICA, SILENT_AD
 from raftudp.diagnosis.causes import Cause
 from raftudp.diagnosis.finding import Finding
 from raftudp.diagnosis.reports import failure_report, is_foreign
-from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone
+from raftudp.errors import ClientError, InvalidRequest, NoAnswer, NotDone, route_of
 from raftudp.formats.wire.client_messages import LeaderHint, Status, StatusAnswer
 from raftudp.formats.wire.replica_states import READY
 
@@ -289,7 +289,7 @@ def _foreign_error(address: str) -> NoAnswer:
 
 
 def _aliases_in(outcome: Value | ClientError) -> frozenset[str]:
-    return outcome.route.aliases if isinstance(outcome, NoAnswer) else frozenset()
+    return route_of(outcome).aliases if isinstance(outcome, NoAnswer) else frozenset()
 
 
 def numbers_in_order(name: str) -> tuple[str, int, str]:

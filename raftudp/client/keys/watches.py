@@ -26,7 +26,7 @@ from raftudp.client.shared_changes import SharedChanges
 from raftudp.common.python_advice import START_AGAIN
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.keys.commands import Failure, GetRange
-from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.items import Item, with_numbers
 from raftudp.errors import ChangesLost, InvalidRequest
 from raftudp.limits import INTEGER_MAXIMUM, RESERVED_PREFIX
 
@@ -223,7 +223,7 @@ class WatchProgress:
             if not contents:
                 self.revision = self._contents_at if changes else self._read
             numbers = (item.create_revision, item.version, item.lease)
-            return Change(*item, more=bool(contents)).with_numbers(numbers)
+            return with_numbers(Change(*item, more=bool(contents)), numbers)
 
         if not changes:
             return None

@@ -11,7 +11,7 @@ from typing import Any
 
 from raftudp.client.function_task import FunctionTask, cancellation_count
 from raftudp.client.locks.async_lock import AsyncLock
-from raftudp.client.locks.held_lock import AsyncHeld
+from raftudp.client.locks.held_lock import AsyncHeld, is_client_closed
 from raftudp.client.locks.leader_loop import Candidate, WrongFunction, check_function
 from raftudp.client.locks.task_keeper import AsyncLostEvent
 from raftudp.client.locks.termination import EARLIER_HANDLER_S, SigtermHandler
@@ -50,7 +50,7 @@ async def run_as_leader_async[T](
             return None
         return call.task.result()
 
-    if lock.is_client_closed:
+    if is_client_closed(lock):
         await asyncio.sleep(0)  # otherwise a loop around this call would stop the event loop
     return await until_terminated(lambda: _AsyncCandidate(lock).lead(work))
 

@@ -82,11 +82,6 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
 
     _current = staticmethod(_current_task)
 
-    may_be_taken = False
-    """Whether the latest call of `take` has acquired the lock, or may have. It can be True even if
-    `take` raised an error.
-    """
-
     @inspect.markcoroutinefunction
     def acquire(
         self, blocking: bool = True, timeout: float | None = None
@@ -113,6 +108,7 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
             asyncio.get_running_loop()
         except RuntimeError:  # another thread passes the result to `run_coroutine_threadsafe`
             return self.__aexit__(None, self._interruption())
+
         who, job = self._find(self._user())
         try:
             self._end(who, job, self._interruption())
@@ -142,16 +138,32 @@ class AsyncLock(LockObject[TaskKeeper, AsyncHeld]):
         finally:
             await job.keeper.leave(job, job.end_s)
 
-    async def take(self) -> AsyncHeld:
-        """Acquire the lock on behalf of a client of the HTTP gateway, which must then renew and
-        release it.
-        """
+    def _handover_job(self) -> _HandoverJob:
         keeper = self._keeper()
-        job = _HandoverJob(keeper, self._wanted(keeper.own_locks), AsyncHeld)
+        wanted = self._wanted(keeper.own_locks)
+        return _HandoverJob(keeper, wanted, AsyncHeld)
+
+
+class LockHandover:
+    """One attempt to acquire a lock on behalf of a client of the HTTP gateway, which must then
+    renew and release it.
+    """
+
+    def __init__(self, lock: AsyncLock) -> None:
+        self._lock = lock
+        self.may_be_taken = False
+        """Whether `take` has acquired the lock, or may have. It can be True even if `take` raised
+        an error.
+        """
+
+    async def take(self) -> AsyncHeld:
+        """Acquire the lock, and leave it held."""
+        job = self._lock._handover_job()
         try:
             await job.keeper.enter(job)
         finally:
             self.may_be_taken = job.attempt.may_have_lock
+
         job.hand_over()
         await job.keeper.leave(job, 0)
         assert job.held is not None, "the job has begun"

@@ -10,13 +10,22 @@ from abc import ABC, abstractmethod
 from annotationlib import Format
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack, suppress
+from functools import partial
 from typing import Any, Final
 
 from raftudp.client.coroutines import StoppedIteration, run_blocking
-from raftudp.client.locks.held_lock import AsyncHeld, Held, Lock, LockObject, why_lost
+from raftudp.client.locks.held_lock import (
+    AsyncHeld,
+    Held,
+    Lock,
+    LockObject,
+    ask_to_end,
+    is_client_closed,
+    progress_of,
+    why_lost,
+)
 from raftudp.client.locks.termination import Termination
-from raftudp.client.passing_errors import is_passing
-from raftudp.errors import ClientError, InvalidRequest, LockHeld, LockLost
+from raftudp.errors import ClientError, InvalidRequest, LockHeld, LockLost, is_passing
 
 RETRY_S: Final = 1.0
 """Seconds between a failed attempt to get the lock and the next attempt."""
@@ -66,13 +75,13 @@ class Candidate[LockT: LockObject[Any, Any], HeldT: (Held, AsyncHeld)](ABC):
         """Acquire the lock, however long that takes. Returns None if the client was closed.
         Transient errors are retried, and other errors are raised.
         """
-        while not self._lock.is_client_closed:
+        while not is_client_closed(self._lock):
             try:
                 return await self._enter()
             except LockHeld:
                 await self._sleep(0)
             except ClientError as error:
-                if self._lock.is_client_closed:
+                if is_client_closed(self._lock):
                     break
                 if not is_passing(error):
                     raise
@@ -93,7 +102,7 @@ class Candidate[LockT: LockObject[Any, Any], HeldT: (Held, AsyncHeld)](ABC):
         """
         blocked_runs = 0
         while held := await self.wait():
-            first_end_us = held.progress.until_us
+            first_end_us = progress_of(held).until_us
             try:
                 result = await work(held)
                 if not held.lost.is_set():
@@ -106,7 +115,7 @@ class Candidate[LockT: LockObject[Any, Any], HeldT: (Held, AsyncHeld)](ABC):
 
             if held.is_forked:  # the parent process is the candidate, and still leads
                 held.check()
-            if stops() or self._lock.is_client_closed:
+            if stops() or is_client_closed(self._lock):
                 break
 
             blocked_runs = blocked_runs + 1 if _has_blocked_loop(held, first_end_us) else 0
@@ -120,8 +129,9 @@ class Candidate[LockT: LockObject[Any, Any], HeldT: (Held, AsyncHeld)](ABC):
 
 
 def _has_blocked_loop(held: Held | AsyncHeld, first_end_us: int) -> bool:
-    is_steady = held.progress.until_us - first_end_us >= STEADY_RUN_US
-    return isinstance(held, AsyncHeld) and held.progress.has_missed_renewal and not is_steady
+    progress = progress_of(held)
+    is_steady = progress.until_us - first_end_us >= STEADY_RUN_US
+    return isinstance(held, AsyncHeld) and progress.has_missed_renewal and not is_steady
 
 
 def check_function(function: Callable[..., object], caller: str, argument: str) -> None:
@@ -167,7 +177,9 @@ def run_as_leader[T](lock: Lock, function: Callable[[Held], T]) -> T | None:
         raise WrongFunction(_NEEDS_ASYNC)
 
     async def work(held: Held) -> T:
-        termination.begin_work(held)
+        ask_to_stop = partial(ask_to_end, held, "the program stops")
+        termination.begin_work(ask_to_stop)
+
         try:
             result = function(held)
         except StopIteration as stop:

@@ -10,7 +10,15 @@ from raftudp.client.results import Value
 from raftudp.common.clock import boot_us
 from raftudp.core.consensus.vocabulary import Cluster
 from raftudp.core.store.commands import PutWithTtl
-from raftudp.errors import ChangesLost, ClientError, LockHeld, NoAnswer, NotDone, OutcomeUnknown
+from raftudp.errors import (
+    ChangesLost,
+    ClientError,
+    LockHeld,
+    NoAnswer,
+    NotDone,
+    OutcomeUnknown,
+    with_reason,
+)
 
 ATTEMPT_S: Final = 0.1
 """The minimum timeout of the write that takes a lock after waiting for it. Otherwise a write just
@@ -133,10 +141,13 @@ class LockAttempt:
         unknown_s = (boot_us() - self._answered_us) / 1_000_000
         if unknown_s < OUTDATED_S:
             return self.not_free()
-        return LockHeld(
-            f"not done: the lock {self._wanted.name!r} was held {unknown_s:.0f} s ago, and nothing"
-            " is known of it since: "
-        ).because(error)
+        return with_reason(
+            LockHeld(
+                f"not done: the lock {self._wanted.name!r} was held {unknown_s:.0f} s ago, and nothing"
+                " is known of it since: "
+            ),
+            error,
+        )
 
     def not_free(self) -> LockHeld:
         """The error if the lock did not become free."""

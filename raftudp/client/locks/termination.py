@@ -15,9 +15,10 @@ import signal
 import sys
 import threading
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from contextlib import suppress
 from types import FrameType
-from typing import Final, Protocol
+from typing import Final
 
 from raftudp.common.stop_signals import StopSignals
 from raftudp.formats.wire.forks import fork_count
@@ -35,10 +36,6 @@ def drop_traceback(interrupt: BaseException) -> None:
     traceback of the wait would not help the user.
     """
     interrupt.__traceback__ = interrupt.__context__ = None
-
-
-class _Stoppable(Protocol):
-    def ask_to_stop(self) -> None: ...
 
 
 class SigtermHandler(ABC):
@@ -157,19 +154,19 @@ class Termination(SigtermHandler):
 
     def __init__(self) -> None:
         super().__init__()
-        self._held: _Stoppable | None = None
-        """The held lock or the queue worker that SIGTERM must ask to stop. None while the caller
-        only waits; SIGTERM then interrupts the wait.
+        self._ask_to_stop: Callable[[], None] | None = None
+        """Asks the holder of the lock, or the queue's worker, to stop. None while the caller only
+        waits; SIGTERM then interrupts the wait.
         """
         self._ended: queue.SimpleQueue[None] = queue.SimpleQueue()
 
-    def begin_work(self, held: _Stoppable) -> None:
-        """From now on, SIGTERM asks `held` to stop, and does not interrupt the caller."""
-        self._held = held
+    def begin_work(self, ask_to_stop: Callable[[], None]) -> None:
+        """From now on, SIGTERM calls `ask_to_stop`, and does not interrupt the caller."""
+        self._ask_to_stop = ask_to_stop
 
     def begin_wait(self) -> None:
         """From now on, SIGTERM interrupts the caller, which has no work to finish."""
-        self._held = None
+        self._ask_to_stop = None
 
     def __enter__(self) -> Termination:
         self.install()
@@ -187,16 +184,16 @@ class Termination(SigtermHandler):
     def _stop(self) -> None:
         was_requested = self.is_requested
         self.is_requested = True
-        if self._held is None:
+        if self._ask_to_stop is None:
             raise _StopWaiting
         if was_requested:
             self.pass_on()
         else:
             # A signal handler must not wait: the function runs in the same thread.
-            _thread.start_new_thread(self._stop_function, (self._held,))
+            _thread.start_new_thread(self._stop_function, (self._ask_to_stop,))
 
-    def _stop_function(self, held: _Stoppable) -> None:
-        held.ask_to_stop()
+    def _stop_function(self, ask_to_stop: Callable[[], None]) -> None:
+        ask_to_stop()
         if callable(self._earlier):
             with suppress(queue.Empty):
                 self._ended.get(timeout=EARLIER_HANDLER_S)

@@ -95,7 +95,7 @@ class BlockingWork[T]:
             self._end()
 
     def _run_in_threads(self) -> None:
-        self.termination.begin_work(self)
+        self.termination.begin_work(self.ask_to_stop)
         errors: list[BaseException] = []
         ended: queue.SimpleQueue[None] = queue.SimpleQueue()
 
@@ -223,11 +223,11 @@ class _OnlyWorker[T](_Worker[T]):
         await super()._work_with_new_lease()
 
     async def _work(self, lease: Lease) -> None:
-        self._termination.begin_work(self._call)
+        self._termination.begin_work(self._call.ask_to_stop)
         await super()._work(lease)
 
     async def _idle(self, wait: Callable[[], Awaitable[None]]) -> None:
         self._termination.begin_wait()
         if not self._termination.is_requested:
             await wait()
-        self._termination.begin_work(self._call)
+        self._termination.begin_work(self._call.ask_to_stop)

@@ -10,13 +10,12 @@ from typing import Final
 
 from raftudp.client.keys.leases import AsyncLease, Lease, validity_of
 from raftudp.client.locks.leader_loop import RETRY_S, WrongFunction
-from raftudp.client.passing_errors import is_passing
 from raftudp.client.queues.job_search import JobSearch
 from raftudp.client.queues.job_state import JobState, end_claim, outcome_of
 from raftudp.client.queues.queue_keys import JobClaim, JobOffer, QueueKeys
 from raftudp.client.queues.worker_group import WorkerGroup
 from raftudp.client.typed.typed_keys import key_text
-from raftudp.errors import ClientError, InvalidValue, JobLost, LeaseNotFound, StoreFull
+from raftudp.errors import ClientError, InvalidValue, JobLost, LeaseNotFound, StoreFull, is_passing
 
 GIVE_BACK_S: Final = 2.0
 """The timeout for returning a job to the queue when its worker stops. If that fails, the

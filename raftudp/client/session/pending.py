@@ -21,7 +21,7 @@ from raftudp.client.session.response_timer import ResponseTimer, ResponseTimers
 from raftudp.client.session.roster import AnswerSource, KnownServer, Roster
 from raftudp.client.session.terms import Terms
 from raftudp.client.session.window import RequestWindow
-from raftudp.errors import ClientError, NoAnswer
+from raftudp.errors import ClientError, NoAnswer, with_reason
 from raftudp.formats.wire.client_messages import (
     Answer,
     RefusalReason,
@@ -402,7 +402,7 @@ class PendingRequest(PendingOperation):
             roster = self.requests.roster
             self.finish(roster.with_unusable_answer(self.why_unanswered(), self.submitted_us))
         else:
-            self.finish(NoAnswer("", why.reason).because(why))
+            self.finish(with_reason(NoAnswer("", why.reason), why))
 
     def finish(self, value: Value | ClientError) -> None:
         """End with this result."""

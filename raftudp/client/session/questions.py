@@ -26,7 +26,7 @@ from raftudp.client.session.refusals import (
 from raftudp.client.session.request_table import REQUESTS, Scope
 from raftudp.client.session.request_transport import Delivery
 from raftudp.client.session.roster import AnswerSource, KnownServer
-from raftudp.core.store.keys.items import Item
+from raftudp.core.store.keys.items import Item, with_numbers
 from raftudp.core.store.keys.records import NUMBERS
 from raftudp.errors import BackupGone, NoAnswer, NotDone
 from raftudp.formats.encoding.keyspace import decode_result
@@ -393,7 +393,7 @@ def found(
     item.expires = has_ttl
     if type(result) is LongGetResult:
         created, version, lease = NUMBERS.unpack(result.numbers)
-        item.with_numbers((created, version, lease))
+        with_numbers(item, (created, version, lease))
         if lease:
             item.expires = True
     return Found(item, applied_index)

@@ -17,14 +17,13 @@ from raftudp.client.client_base import state_of
 from raftudp.client.coroutines import run_blocking
 from raftudp.client.keys.watches import Position
 from raftudp.client.not_copied import NotCopied
-from raftudp.client.passing_errors import is_passing
 from raftudp.client.requests import ListKeys, ReadChanges
 from raftudp.client.results import Changes, Listing
 from raftudp.client.uwsgi import call_in_workers, uwsgi_will_fork
 from raftudp.client.watches.mirror_form import NO_VALUE, MirrorForm, NoValue, PlainForm
 from raftudp.client.watches.watch_iterator import Watch, WatchState
 from raftudp.common.clock import boot_us, monotonic_s
-from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone
+from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone, is_passing
 from raftudp.formats.wire.forks import PerProcess, fork_count
 
 if TYPE_CHECKING:  # a blocking program does not load asyncio

@@ -13,7 +13,7 @@ from raftudp.client.keys.watches import WatchProgress, WatchStep
 from raftudp.client.not_copied import NotCopied
 from raftudp.client.results import Change, Value
 from raftudp.common.python_advice import NOT_BEGUN
-from raftudp.errors import ClientError, NoAnswer, NotDone
+from raftudp.errors import ClientError, NoAnswer, NotDone, with_reason
 from raftudp.formats.wire.forks import fork_count
 
 
@@ -151,7 +151,7 @@ def _not_begun(cause: ClientError) -> ClientError:
     """Return an error like `cause`, whose text says that it is from the start of the block."""
     error = copy.copy(cause)
     error.args = (NOT_BEGUN,)
-    return error.because(cause)
+    return with_reason(error, cause)
 
 
 class Watch(WatchState):

@@ -21,7 +21,14 @@ from raftudp.diagnosis.finding import Finding, Template
 from raftudp.diagnosis.known_servers import with_known_servers
 from raftudp.diagnosis.places import Prompt
 from raftudp.diagnosis.reports import ServerReport
-from raftudp.errors import ClientError, NameNotResolved, NoAnswer, OutcomeUnknown
+from raftudp.errors import (
+    ClientError,
+    NameNotResolved,
+    NoAnswer,
+    OutcomeUnknown,
+    route_of,
+    without_advice,
+)
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer
 from raftudp.formats.wire.client_messages import StatusAnswer
 from raftudp.system.marker.content import Marker, MarkerContent, MarkerState
@@ -220,9 +227,9 @@ class AdministrativeCommand:
         outcomes = self._replicas.ask_status([a for _, a in servers], timeout=timeout_s)
         self._note_unresolved(outcomes.values())
         self._send_errors = {
-            address: outcome.route.send_error
+            address: route_of(outcome).send_error
             for address, outcome in outcomes.items()
-            if isinstance(outcome, NoAnswer) and outcome.route.send_error
+            if isinstance(outcome, NoAnswer) and route_of(outcome).send_error
         }
 
         answers: dict[str, StatusAnswer] = {}
@@ -308,7 +315,7 @@ class AdministrativeCommand:
         self, cluster: Cluster, reached: str, state: str, error: ClientError
     ) -> ClientError:
         ours = cluster.cluster_id.hex()
-        why = error.without_advice
+        why = without_advice(error)
         return self._refusal(advice.OPEN_TIMEOUT, ours=ours, reached=reached, state=state, why=why)
 
     def _open(self, cluster: Cluster, reached: str) -> None:

@@ -17,7 +17,15 @@ from raftudp.client.results import Fetched
 from raftudp.core.congestion.backlog import Backlog
 from raftudp.diagnosis.advice import RUN_AGAIN
 from raftudp.diagnosis.commands import kubectl_command
-from raftudp.errors import BackupError, BackupGone, ClientError, DecodeError, NoAnswer, NotDone
+from raftudp.errors import (
+    BackupError,
+    BackupGone,
+    ClientError,
+    DecodeError,
+    NoAnswer,
+    NotDone,
+    without_advice,
+)
 from raftudp.limits import BACKUP_BLOCKS_AHEAD, BACKUP_TIMEOUT_US, IDENTIFIER_BYTES, MIB
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.administration.backup_file import BackupFacts, BackupWriter
@@ -225,7 +233,7 @@ class Download:
                 if destination.is_partly_out:
                     raise BackupError(
                         f"Only a part of the backup was written to {destination}"
-                        f" ({error.without_advice}). Delete that part. {RUN_AGAIN}"
+                        f" ({without_advice(error)}). Delete that part. {RUN_AGAIN}"
                     ) from None
 
                 why = _BUSY if error.is_overload else str(error)

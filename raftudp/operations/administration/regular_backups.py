@@ -8,7 +8,7 @@ from typing import Any
 
 from raftudp.client.blocking_client import Client
 from raftudp.diagnosis.backup_reports import BackupReport, decode_backups, report_key
-from raftudp.errors import ClientError
+from raftudp.errors import ClientError, without_advice
 from raftudp.limits import TTL_MS_MAXIMUM
 from raftudp.operations.administration.administrative_command import CommandSettings
 
@@ -59,5 +59,5 @@ def recorded_run(
     except ClientError as error:
         settings.progress(
             "Warning: `status`, `why` and RaftudpBackupTooOld may miss this backup"
-            f" ({error.without_advice})."
+            f" ({without_advice(error)})."
         )

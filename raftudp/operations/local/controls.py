@@ -13,7 +13,7 @@ from raftudp.diagnosis.measurements import RECENT_US
 from raftudp.diagnosis.places import Prompt
 from raftudp.errors import ConfigurationError, RaftudpError
 from raftudp.operations.administration.administrative_command import say_nothing
-from raftudp.operations.local.local_cluster import LocalCluster
+from raftudp.operations.local.local_cluster import LocalCluster, processes_of, wait_until_answering
 from raftudp.operations.local.process_evidence import process_evidence
 from raftudp.operations.local.process_manager import ProcessManager
 
@@ -80,7 +80,7 @@ class Controls:
 
     def __init__(self, cluster: LocalCluster) -> None:
         self._cluster = cluster
-        self._processes = cluster.processes
+        self._processes = processes_of(cluster)
         self._lock = threading.Lock()
         self._isolated: list[str] = []
         self._past: list[_PastAction] = []
@@ -197,7 +197,7 @@ class Controls:
     def _start(self, names: Sequence[str]) -> None:
         for name in names:
             self._processes.start(name)
-        self._cluster.wait_until_answering(names)
+        wait_until_answering(self._cluster, names)
 
     def _pause(self, names: Sequence[str]) -> None:
         for name in names:

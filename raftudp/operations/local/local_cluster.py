@@ -71,18 +71,16 @@ class LocalCluster:
 
         reserved = ReservedPorts(replicas if base_port is None else 0)
         ports = reserved.ports if base_port is None else consecutive(base_port, replicas)
+
         temporary = None
         if directory is None:
             temporary = TemporaryDirectory()
             directory = temporary.path
         self._clean_up = weakref.finalize(self, _clean_up, reserved, temporary, os.getpid())
 
-        self.processes = ReplicaProcesses(
+        self._processes = ReplicaProcesses(
             Path(directory).absolute(), ports, has_disks=has_disks, machine=machine
         )
-        """The object that starts, signals and ends the replica processes. `raftudp up` uses it
-        directly.
-        """
         self._clients: list[Client] = []
         _CLUSTERS.add(self)
 
@@ -91,22 +89,22 @@ class LocalCluster:
         """The directory with the key file, the marker file, the logs (`ss-0.log`, ...) and the
         data.
         """
-        return self.processes.directory
+        return self._processes.directory
 
     @property
     def key_file(self) -> Path:
         """The path of the file with the cluster key, which clients need."""
-        return self.processes.key_file
+        return self._processes.key_file
 
     @property
     def marker_file(self) -> Path:
         """The path of the marker file, which records that the cluster was created."""
-        return self.processes.marker_file
+        return self._processes.marker_file
 
     @property
     def addresses(self) -> dict[str, str]:
         """The `HOST:PORT` of all replicas, by name."""
-        return self.processes.addresses
+        return self._processes.addresses
 
     @property
     def names(self) -> list[str]:
@@ -119,11 +117,12 @@ class LocalCluster:
             self._require_new_directory()
             remove_abandoned()
             self.directory.mkdir(parents=True, exist_ok=True)
-            self.processes.prepare()
-            self.processes.start_all()
-            self.wait_until_answering(self.names)
+            self._processes.prepare()
+
+            self._processes.start_all()
+            wait_until_answering(self, self.names)
             with self._new_client() as client:
-                self.create(client, CommandSettings(TIMEOUT_S))
+                initialize(self, client, CommandSettings(TIMEOUT_S))
         except BaseException:
             self._end()
             raise
@@ -140,31 +139,10 @@ class LocalCluster:
 
     def _end(self) -> None:
         try:
-            self.close_clients()
+            close_clients(self)
         finally:
-            self.processes.end_at_once()
+            self._processes.end_at_once()
             self._clean_up()
-
-    def create(self, client: Client, settings: CommandSettings) -> CreatedCluster:
-        """Create the cluster as `raftudp init` does, or continue with the one that exists. Fails at
-        once if a replica has ended, for example because the disk is full.
-        """
-
-        def sleep(pause_s: float) -> None:
-            self.processes.require_running("before the cluster was created")
-            time.sleep(min(pause_s, _POLL_INTERVAL_S))
-
-        servers = list(self.addresses.items())
-        settings = settings._replace(
-            key_file=str(self.key_file), sleep=sleep, in_memory=not self.processes.has_disks
-        )
-        try:
-            return create_cluster(
-                servers, FileMarker(self.marker_file), AdminSteps(client), settings
-            )
-        except FoundingError:
-            self.processes.require_running("before the cluster was created")
-            raise
 
     # -- using the cluster ------------------------------------------------------------------------
 
@@ -175,11 +153,6 @@ class LocalCluster:
         client = self._new_client(timeout)
         self._clients.append(client)
         return client
-
-    def close_clients(self) -> None:
-        """Close all clients that `client` has returned."""
-        while self._clients:
-            self._clients.pop().close()
 
     def _new_client(self, timeout_s: float = CALL_TIMEOUT_S) -> Client:
         servers = list(self.addresses.values())
@@ -204,15 +177,17 @@ class LocalCluster:
         """Wait until the named replicas are ready: they are members, have all data and know the
         leader. Without `names`, wait for all running replicas.
         """
-        expected = {self.processes.find(name).name for name in names} or set(
-            self.processes.running()
-        )
+        if names:
+            expected = {self._processes.find(name).name for name in names}
+        else:
+            expected = set(self._processes.running())
 
         def find(answers: dict[str, StatusAnswer]) -> bool | None:
             ready = {name for name, answer in answers.items() if answer.state == READY}
             return True if expected <= ready else None
 
-        self._wait(f"{', '.join(sorted(expected))} to be ready", find, timeout)
+        listed = ", ".join(sorted(expected))
+        self._wait(f"{listed} to be ready", find, timeout)
 
     def _wait[ResultT](
         self, what: str, find: Callable[[dict[str, StatusAnswer]], ResultT | None], timeout_s: float
@@ -220,13 +195,17 @@ class LocalCluster:
         """Ask all running replicas until `find` returns a result."""
         deadline = monotonic_s() + timeout_s
         with self._new_client() as client:
-            while (result := find(self._ask(client, self.processes.running()))) is None:
+            while True:
+                answers = self._ask(client, self._processes.running())
+                found = find(answers)
+                if found is not None:
+                    return found
+
                 if monotonic_s() > deadline:
                     raise RaftudpError(
                         f"waited {timeout_s:g} s for {what}; see the logs in {self.directory}"
                     )
                 time.sleep(_POLL_INTERVAL_S)
-        return result
 
     def _ask(
         self,
@@ -249,25 +228,25 @@ class LocalCluster:
         """Start a replica that was killed or has ended, and wait until it answers. Without
         `has_disks`, it starts empty and gets its data from the other replicas.
         """
-        self.processes.start(name)
-        self.wait_until_answering([name])
+        self._processes.start(name)
+        wait_until_answering(self, [name])
 
     def kill(self, name: str) -> None:
         """Kill the process of a replica, as `kill -9` does."""
-        self.processes.kill([name])
+        self._processes.kill([name])
 
     def wipe(self, *names: str) -> None:
         """Kill these replicas, delete their data, and start them again."""
-        self.processes.wipe(names)
-        self.wait_until_answering(names)
+        self._processes.wipe(names)
+        wait_until_answering(self, names)
 
     def pause(self, name: str) -> None:
         """Suspend the process of a replica, as on an overloaded machine. `resume` ends this."""
-        self.processes.pause(name)
+        self._processes.pause(name)
 
     def resume(self, name: str) -> None:
         """Let a suspended replica continue."""
-        self.processes.resume(name)
+        self._processes.resume(name)
 
     def partition(self, *groups: str | Iterable[str]) -> None:
         """Drop all messages between the given groups of replicas, until `heal` is called.
@@ -276,24 +255,65 @@ class LocalCluster:
         `partition("ss-0")` isolates ss-0. Clients still reach all replicas. Raises RaftudpError
         where the system does not permit it, as in many containers.
         """
-        self.processes.partition([[one] if isinstance(one, str) else list(one) for one in groups])
+        sides = []
+        for group in groups:
+            names = [group] if isinstance(group, str) else list(group)
+            sides.append(names)
+        self._processes.partition(sides)
 
     def heal(self) -> None:
         """End the partition."""
-        self.processes.partition([])
+        self._processes.partition([])
 
-    def wait_until_answering(self, names: Sequence[str]) -> None:
-        """Wait until these replicas answer. Raises RaftudpError if one of them ends."""
-        began = monotonic_s()
-        with self._new_client() as client:
 
-            def silent(asked: Sequence[str]) -> list[str]:
-                # A question to a port that is not open yet is lost, so ask often at first.
-                timeout_s = min(_POLL_INTERVAL_S * (1 + monotonic_s() - began), _QUESTION_TIMEOUT_S)
-                answers = self._ask(client, asked, timeout_s)
-                return [name for name in asked if name not in answers]
+# -- for `raftudp up` and the fixtures: these are no methods, because users hold the cluster -------
 
-            self.processes.wait_until_answering(names, silent)
+
+def processes_of(cluster: LocalCluster) -> ReplicaProcesses:
+    """The object that starts, signals and ends the cluster's replicas."""
+    return cluster._processes
+
+
+def initialize(cluster: LocalCluster, client: Client, settings: CommandSettings) -> CreatedCluster:
+    """Create the cluster as `raftudp init` does, or continue with the one that exists. Fails at
+    once if a replica has ended, for example because the disk is full.
+    """
+
+    def sleep(pause_s: float) -> None:
+        cluster._processes.require_running("before the cluster was created")
+        time.sleep(min(pause_s, _POLL_INTERVAL_S))
+
+    servers = list(cluster.addresses.items())
+    settings = settings._replace(
+        key_file=str(cluster.key_file), sleep=sleep, in_memory=not cluster._processes.has_disks
+    )
+    try:
+        return create_cluster(
+            servers, FileMarker(cluster.marker_file), AdminSteps(client), settings
+        )
+    except FoundingError:
+        cluster._processes.require_running("before the cluster was created")
+        raise
+
+
+def wait_until_answering(cluster: LocalCluster, names: Sequence[str]) -> None:
+    """Wait until these replicas answer. Raises RaftudpError if one of them ends."""
+    began = monotonic_s()
+    with cluster._new_client() as client:
+
+        def silent(asked: Sequence[str]) -> list[str]:
+            # A question to a port that is not open yet is lost, so ask often at first.
+            timeout_s = min(_POLL_INTERVAL_S * (1 + monotonic_s() - began), _QUESTION_TIMEOUT_S)
+            answers = cluster._ask(client, asked, timeout_s)
+            return [name for name in asked if name not in answers]
+
+        cluster._processes.wait_until_answering(names, silent)
+
+
+def close_clients(cluster: LocalCluster) -> None:
+    """Close all clients that `cluster.client` has returned."""
+    while cluster._clients:
+        cluster._clients.pop().close()
 
 
 _CLUSTERS: Final[weakref.WeakSet[LocalCluster]] = weakref.WeakSet()
@@ -306,7 +326,7 @@ def is_of_this_process(address: str) -> bool:
 
 def running_in_this_process() -> list[str]:
     """The addresses of each `LocalCluster` that has a running replica."""
-    running = [cluster for cluster in _CLUSTERS if cluster.processes.running()]
+    running = [cluster for cluster in _CLUSTERS if cluster._processes.running()]
     return [address for cluster in running for address in cluster.addresses.values()]
 
 

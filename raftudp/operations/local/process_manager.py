@@ -13,7 +13,7 @@ from raftudp.operations.administration.cluster_creation import (
     replace_lost_cluster,
 )
 from raftudp.operations.administration.quorum_recovery import Recovered
-from raftudp.operations.local.local_cluster import LocalCluster
+from raftudp.operations.local.local_cluster import LocalCluster, processes_of
 from raftudp.system.marker.file_marker import FileMarker
 
 CREATION_TIMEOUT_S = 30.0
@@ -25,11 +25,11 @@ class ProcessManager:
     def __init__(self, cluster: LocalCluster, client: Client) -> None:
         self._cluster = cluster
         self._client = client
-        self.has_disks = cluster.processes.has_disks
-        self.set_aside = cluster.processes.set_aside
-        self.is_running = cluster.processes.is_running
-        self.failure = cluster.processes.failure
-        self.wait_until_ended = cluster.processes.wait_until_ended
+        self.has_disks = processes_of(cluster).has_disks
+        self.set_aside = processes_of(cluster).set_aside
+        self.is_running = processes_of(cluster).is_running
+        self.failure = processes_of(cluster).failure
+        self.wait_until_ended = processes_of(cluster).wait_until_ended
         self.start = cluster.start
 
     def forget(self, names: Sequence[str]) -> None:

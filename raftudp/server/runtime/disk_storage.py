@@ -13,7 +13,7 @@ from raftudp.core.consensus.log import entry_sizes
 from raftudp.core.consensus.outputs import Outputs
 from raftudp.core.consensus.vocabulary import Entry, Index, ServerId
 from raftudp.core.store.state_machine import ReplicatedState
-from raftudp.errors import ConfigurationError, DamageError, StorageError
+from raftudp.errors import ConfigurationError, DamageError, StorageError, setting_error
 from raftudp.formats.wire.replica_states import DISK, Durability
 from raftudp.limits import (
     DISK_ENTRY_COST_BYTES,
@@ -270,9 +270,10 @@ def open_disk(
         recovery = recover(directory.files, server, make_state_machine)
         snapshot_bytes = _snapshot_bytes(path, recovery.instance)
     except ConfigurationError as error:
-        raise ConfigurationError.of_setting("data_directory", f"{path}: {error}") from error
+        raise setting_error(ConfigurationError, "data_directory", f"{path}: {error}") from error
     except OSError as error:
-        raise StorageError.of_setting(
+        raise setting_error(
+            StorageError,
             "data_directory",
             f"{path} can't be used ({error.strerror}); its content was not"
             " changed. Repair the disk or the access rights, and start again",

@@ -9,7 +9,14 @@ from hypothesis import strategies as st
 
 from raftudp.client.keys.types import Range
 from raftudp.client.session.refusals import not_sent
-from raftudp.errors import ClientError, NoAnswer, NotDone, OutcomeUnknown, SessionExpired
+from raftudp.errors import (
+    ClientError,
+    NoAnswer,
+    NotDone,
+    OutcomeUnknown,
+    SessionExpired,
+    with_reason,
+)
 from raftudp.gateways.etcd.protocol.failures import etcd_error
 from raftudp.gateways.etcd.protocol.key_ranges import covers
 from raftudp.gateways.etcd.protocol.messages import pb
@@ -39,10 +46,10 @@ def test_a_range_is_covered_if_each_of_its_keys_is(
         (NoAnswer("", "no-leader"), "no leader"),
         (NotDone(""), "no leader"),
         (
-            NotDone("").because(NoAnswer("Perhaps a machine is overloaded", "no-leader")),
+            with_reason(NotDone(""), NoAnswer("Perhaps a machine is overloaded", "no-leader")),
             "no leader",
         ),
-        (NotDone("not done: ").because(not_sent(5)), "too many requests"),
+        (with_reason(NotDone("not done: "), not_sent(5)), "too many requests"),
     ],
 )
 def test_an_unknown_outcome_is_no_refusal(error: ClientError, text: str) -> None:

@@ -13,19 +13,26 @@ from raftudp.errors import RaftudpError
 from raftudp.formats.wire.admin_messages import DiagnosisAnswer, Figure
 from raftudp.operations.local import controls as module
 from raftudp.operations.local.controls import Controls, RunningAction
+from raftudp.operations.local.local_cluster import processes_of
 
 NAMES = ("ss-0", "ss-1", "ss-2")
+
+
+@pytest.fixture(autouse=True)
+def _replicas_answer_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(module, "wait_until_answering", Mock())
 
 
 def after(script: str, *, has_leader: bool = True) -> Controls:
     """Run actions such as "kill ss-1, start ss-1" on a fake cluster that ss-0 leads."""
     stopped: set[str] = set()
     cluster = Mock(names=NAMES)
+    processes = processes_of(cluster)
     cluster.leader.side_effect = ["ss-0" if has_leader else RaftudpError("no leader")] * 9
-    cluster.processes.kill = stopped.update
-    cluster.processes.start = stopped.discard
-    cluster.processes.is_running = lambda name: name not in stopped
-    cluster.processes.running = lambda: [name for name in NAMES if name not in stopped]
+    processes.kill = stopped.update
+    processes.start = stopped.discard
+    processes.is_running = lambda name: name not in stopped
+    processes.running = lambda: [name for name in NAMES if name not in stopped]
 
     controls = Controls(cluster)
     for step in script.split(","):
@@ -84,6 +91,7 @@ def test_an_intended_pause_hides_no_other_stall() -> None:
 def test_an_action_is_reported_only_while_it_runs() -> None:
     """Otherwise the live page would call its own recovery interrupted, or show it for ever."""
     cluster = Mock(names=NAMES)
+    processes = processes_of(cluster)
     controls = Controls(cluster)
     seen: list[RunningAction | None] = []
 
@@ -91,8 +99,8 @@ def test_an_action_is_reported_only_while_it_runs() -> None:
         seen.append(controls.running)
         raise OSError(f"{name} has no process")
 
-    cluster.processes.start = fail
-    cluster.processes.is_running.return_value = False
+    processes.start = fail
+    processes.is_running.return_value = False
 
     with pytest.raises(OSError, match="ss-1 has no process"):
         controls.run("start", ["ss-1"])

@@ -15,6 +15,7 @@ from playwright.sync_api import Page, Route, expect
 from raftudp import Client, LocalCluster
 from raftudp.gateways.http.local_gateway import LocalGateway
 from raftudp.gateways.shared.access.token_file import create_token_file
+from raftudp.operations.local.local_cluster import processes_of
 from tests.suites.browser.live_page import (
     RAFTUDP,
     confirm,
@@ -704,4 +705,4 @@ def test_wrong_actions(page: Page, local: LocalCluster, gateway: LocalGateway) -
             headers={"Authorization": f"Bearer {gateway.token}"},
         )
         assert answer.status == status and answer.json()["error"]
-    assert local.processes.running() == local.names
+    assert processes_of(local).running() == local.names

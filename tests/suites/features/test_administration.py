@@ -14,6 +14,7 @@ from raftudp.client.restore_requests import RestoreRequests
 from raftudp.client.steps import AdminSteps
 from raftudp.core.store.restores.commands import BeginRestore, Source
 from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.local.local_cluster import close_clients, initialize, wait_until_answering
 from tests.marks import thorough
 from tests.suites.features.tried import tries
 from tests.suites.integration.replicas import STABLE_LEADER, TIMEOUT_S, RealCluster, wait_until
@@ -91,8 +92,7 @@ def test_leader_and_members_change(client: Any, done: Any, tmp_path: Path) -> No
 
 @tries(
     *("NoAnswer", "OutcomeUnknown"),
-    LocalCluster="names client leader kill start wipe partition heal pause resume close_clients"
-    " wait_until_ready wait_until_answering",
+    LocalCluster="names client leader kill start wipe partition heal pause resume wait_until_ready",
 )
 def test_three_replicas_tolerate_one_failure() -> None:
     """A replica that has lost its data gets it back. A write without an answer is unknown."""
@@ -123,9 +123,9 @@ def test_three_replicas_tolerate_one_failure() -> None:
         assert client.explain(timeout=1).cause != "none"
         for name in local.names:
             local.resume(name)
-        local.wait_until_answering(local.names)
+        wait_until_answering(local, local.names)
         assert client.increment("a") == 5
-        local.close_clients()
+        close_clients(local)
         with pytest.raises(raftudp.ClientError, match="closed"):
             client.get("a")
 
@@ -133,7 +133,7 @@ def test_three_replicas_tolerate_one_failure() -> None:
 @tries(
     *("FoundingError", "ChangesLost", "Compacted"),
     Client="begin_anew advance_revision",
-    LocalCluster="create addresses directory key_file marker_file",
+    LocalCluster="addresses directory key_file marker_file",
 )
 def test_a_disk_keeps_the_data_until_it_is_lost(tmp_path: Path) -> None:
     with LocalCluster(1, directory=tmp_path / "new", has_disks=True) as local:
@@ -154,7 +154,7 @@ def test_a_disk_keeps_the_data_until_it_is_lost(tmp_path: Path) -> None:
             client.begin_anew()
             assert client.cluster is None
             with pytest.raises(raftudp.FoundingError):
-                local.create(client, CommandSettings(TIMEOUT_S))
+                initialize(local, client, CommandSettings(TIMEOUT_S))
 
 
 @tries(

@@ -8,6 +8,8 @@ import pytest
 
 import raftudp
 from raftudp import AsyncClient, Client
+from raftudp.client.locks.async_lock import LockHandover
+from raftudp.client.locks.held_lock import ask_to_end
 from raftudp.client.many_keys import change_all
 from tests.suites.features.both_clients import LONG_S, following, inside, is_a
 from tests.suites.features.tried import tries
@@ -20,7 +22,7 @@ pytestmark = pytest.mark.every_python
 @tries(
     *("Written", "Deleted", "KeyNotFound", "FutureRevision"),
     Client="put get delete",
-    Item="create_revision version lease with_numbers",
+    Item="create_revision version lease",
 )
 def test_one_key(client: Any, done: Any) -> None:
     first = done(client.put("a", "1"))
@@ -29,7 +31,6 @@ def test_one_key(client: Any, done: Any) -> None:
     item = done(client.get("a"))
     assert item == raftudp.Item(b"a", b"2", second.revision)
     assert (item.create_revision, item.version, item.lease) == (first.revision, 2, 0)
-    assert raftudp.Item(b"a", b"", 9).with_numbers((7, 3, 0)).version == 3
     assert done(client.get("a", revision=first.revision)).value == b"1"
     with pytest.raises(raftudp.FutureRevision):
         done(client.get("a", revision=second.revision + 1_000))
@@ -117,8 +118,8 @@ def test_leases(client: Any, other: Client, done: Any) -> None:
 @tries(
     *("Holder", "LockHeld", "LockLost"),
     Client="lock holder",
-    Lock="acquire release locked held is_client_closed",
-    Held="check check_time condition is_forked left_s",
+    Lock="acquire release locked held",
+    Held="check condition is_forked left_s",
 )
 def test_a_lock_has_one_holder(client: Any, other: Client, done: Any) -> None:
     lock = client.lock("job", ttl=LONG_S, owner="me")
@@ -127,9 +128,8 @@ def test_a_lock_has_one_holder(client: Any, other: Client, done: Any) -> None:
     holder = done(client.holder("job"))
     assert isinstance(holder, raftudp.Holder) and holder.token == held.token
     assert is_a(held, "Held", client) and 0 < held.left_s <= LONG_S
-    assert not held.is_forked and not lock.is_client_closed
+    assert not held.is_forked
     held.check()
-    held.check_time()
     with pytest.raises(raftudp.LockHeld), other.lock("job", wait=False):
         pass
     assert other.transact(condition := held.condition, {"a": "1"})
@@ -158,20 +158,18 @@ def test_a_leader_runs_with_the_lock(client: Any, other: Client, done: Any) -> N
         done(client.get("a"))
 
 
-@tries(Held="ask_to_stop client_closed", AsyncHeld="client_closed", AsyncLock="take")
 def test_locks_that_outlast_their_use(real: RealCluster, other: Client, done: Any) -> None:
     with other.lock("stopping", ttl=LONG_S) as held:
-        held.ask_to_stop()
+        ask_to_end(held, "the program stops")
         assert held.lost.is_set() and other.holder("stopping")
-    held.client_closed()
-    with pytest.raises(raftudp.LockLost):
-        held.check()
+        with pytest.raises(raftudp.LockLost, match="the program stops"):
+            held.check()
 
     async def take(client: AsyncClient) -> None:
-        taken = await client.lock("taken", ttl=LONG_S).take()
+        handover = LockHandover(client.lock("taken", ttl=LONG_S))
+        taken = await handover.take()
+        assert handover.may_be_taken
         assert other.transact(taken.condition, delete=list(taken.condition))
-        taken.client_closed()
-        assert taken.lost.is_set()
 
     done(inside(AsyncClient(real.servers, key_file=real.key_file), take))
 
@@ -278,19 +276,15 @@ def test_a_state_machine_of_the_user(client: Any, done: Any) -> None:
     assert done(client.ask("?")) == b"milk"
 
 
-@tries(
-    *("InvalidRequest", "NotDone", "ClientError", "ConfigurationError"),
-    RaftudpError="because of_setting without_advice",
-)
+@tries("InvalidRequest", "NotDone", "ClientError", "ConfigurationError", "RaftudpError")
 def test_errors_have_a_common_base(client: Any, done: Any) -> None:
     with pytest.raises(raftudp.InvalidRequest) as raised:
         done(client.put("k" * 5_000, ""))
     assert {raftudp.ClientError, raftudp.RaftudpError} < set(raised.type.__mro__)
     with pytest.raises(raftudp.NotDone):
         done(client.put("a", "", lease=404))
-    error = raftudp.ConfigurationError.of_setting("name", "is empty")
-    assert error.without_advice == str(error) and str(error).startswith("--name")
-    assert "the reason" in str(error.because("the reason"))
+    with pytest.raises(raftudp.ConfigurationError, match="0 replicas"):
+        raftudp.LocalCluster(0)
 
 
 def test_compare_and_set_compares_no_bytes_with_a_number(real: RealCluster) -> None:

@@ -23,6 +23,7 @@ from raftudp.client.locks.lock_progress import key_of
 from raftudp.formats.wire.keys import application_key_text
 from raftudp.gateways.shared.access.management import list_tokens
 from raftudp.gateways.shared.access.token_file import create_token_file, read_token_file
+from raftudp.operations.local.local_cluster import close_clients
 from raftudp.server.runtime.key_files.key_creation import new_key_text
 from raftudp.system.kubernetes.api import KubernetesApi
 from raftudp.system.kubernetes.secret_fields import Secret, SecretName
@@ -102,7 +103,7 @@ def runs(*commands: str) -> Callable[[Test], Test]:
 @pytest.fixture
 def run(local: LocalCluster, tmp_path: Path) -> Iterator[Program]:
     yield Program(local, tmp_path)
-    local.close_clients()
+    close_clients(local)
 
 
 @runs("shell")

@@ -15,6 +15,7 @@ from raftudp.core.store.restores.commands import BeginRestore, CancelRestore, So
 from raftudp.limits import MIB
 from raftudp.operations.administration import member_backup
 from raftudp.operations.administration.backup_file import OwnBackup, items, verify
+from raftudp.operations.local.local_cluster import wait_until_answering
 from tests.suites.integration.backup_commands import backup, where
 from tests.suites.integration.commands import call
 from tests.suites.integration.replicas import TIMEOUT_S
@@ -45,7 +46,7 @@ def test_a_member_that_restarted_alone(tmp_path: Path, monkeypatch: pytest.Monke
         for name in cluster.names:
             cluster.kill(name)
         cluster.start("ss-0")
-        cluster.wait_until_answering(["ss-0"])
+        wait_until_answering(cluster, ["ss-0"])
         assert client.status(timeout=5)[0].answer.last_applied == 0
         for way in both_ways(cluster):
             done = backup(file, *way, "--json")
@@ -78,7 +79,7 @@ def test_the_last_copy_in_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
             client.put(str(number), bytes(MIB))
         cluster.kill("ss-1")
         cluster.start("ss-1")
-        cluster.wait_until_answering(["ss-1"])
+        wait_until_answering(cluster, ["ss-1"])
         file.write_bytes(backup("-", "--from", "ss-0", *where(cluster)).stdout_bytes)
         assert "ss-1 is empty" in backup(file, "--from", "ss-1", *where(cluster)).stderr
         monkeypatch.setattr(member_backup, "free_in_container", lambda: 24 * MIB)

@@ -12,6 +12,7 @@ import pytest
 
 from raftudp import Client, NotDone
 from raftudp.diagnosis.figures import measurements_of
+from raftudp.operations.local.local_cluster import processes_of
 from raftudp.testing import LocalCluster
 from tests.suites.terminal_process import TerminalProcess
 
@@ -87,7 +88,7 @@ def test_the_leader_skips_the_command_and_executes_the_others_once() -> None:
         )
         with pytest.raises(NotDone, match="MemoryError"):
             client.ask("99999999999999999")
-        assert cluster.processes.failures() == {}
+        assert processes_of(cluster).failures() == {}
         cluster.kill("ss-0")
         cluster.start("ss-0")
         assert client.ask("0") == b"12"
@@ -108,7 +109,7 @@ def test_a_replica_that_alone_lacks_memory_waits() -> None:
         assert client.call("a") == b"2"
         Path("small-ss-2").unlink()
         cluster.wait_until_ready(timeout=90)
-        assert cluster.processes.failures() == {}
+        assert processes_of(cluster).failures() == {}
 
 
 def confirm_at_terminal(command: list[str], cluster_id: str) -> None:
@@ -133,7 +134,7 @@ def test_an_administrator_skips_a_command_of_an_earlier_term(*, at_terminal: boo
             lambda: all(r.answer and r.answer.last_applied >= revision for r in client.status())
         )
         cluster.pause("ss-2")
-        cluster.processes.kill(["ss-0", "ss-1"])
+        processes_of(cluster).kill(["ss-0", "ss-1"])
         for name in ("ss-0", "ss-1"):
             Path(f"small-{name}").touch()
             cluster.start(name)

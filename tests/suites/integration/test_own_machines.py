@@ -12,6 +12,7 @@ from raftudp import LocalCluster, NotDone, RaftudpError
 from raftudp.client.session.request_transport import RequestTransport
 from raftudp.formats.wire.admin_messages import ChallengeRequest
 from raftudp.formats.wire.client_messages import Write
+from raftudp.operations.local.local_cluster import processes_of
 from tests.child_programs import run_program
 from tests.suites.integration.bank_example import BANK, USAGE
 from tests.suites.integration.commands import call
@@ -79,10 +80,10 @@ def test_a_replica_without_the_class_ends_and_says_why() -> None:
     with LocalCluster(machine="bank:Bank") as cluster, cluster.client(timeout=30) as client:
         client.call("cash alice 100")
         cluster.kill("ss-2")
-        cluster.processes.machine = None
-        cluster.processes.start("ss-2")
-        assert cluster.processes.wait_until_ended("ss-2", 30)
-        assert cluster.processes.failures()["ss-2"] == 2
+        processes_of(cluster).machine = None
+        processes_of(cluster).start("ss-2")
+        assert processes_of(cluster).wait_until_ended("ss-2", 30)
+        assert processes_of(cluster).failures()["ss-2"] == 2
         log = (cluster.directory / "ss-2.log").read_text()
         assert "this replica has none. Start it with --machine" in log
         assert "Traceback" not in log

@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from raftudp.operations.local.local_cluster import LocalCluster
+from raftudp.operations.local.local_cluster import LocalCluster, processes_of
 from raftudp.operations.local.ports import ReservedPorts
 
 
@@ -16,7 +16,7 @@ class Logs:
     """The lines of all replicas, in parts."""
 
     def __init__(self, cluster: LocalCluster) -> None:
-        self._files = [replica.log_file for replica in cluster.processes.replicas]
+        self._files = [replica.log_file for replica in processes_of(cluster).replicas]
         self._taken = dict.fromkeys(self._files, 0)
 
     def until(self, event: str) -> list[dict[str, Any]]:
@@ -43,7 +43,7 @@ def test_a_stop_and_a_crash_read_differently() -> None:
         old = cluster.leader()
         cluster.client().stop(old)
         lines = logs.until("stopped")
-        assert cluster.processes.wait_until_ended(old, 30)
+        assert processes_of(cluster).wait_until_ended(old, 30)
         cluster.start(old)
         lines += logs.until("member_restarted")
         planned = {one["server"] for one in lines if one["message"].startswith("Planned handover")}
@@ -71,7 +71,7 @@ def test_replicas_that_end_together_hand_nothing_over(tmp_path: Path) -> None:
         logs = Logs(cluster)
         logs.until("cluster_whole")
     finally:
-        cluster.processes.end()
+        processes_of(cluster).end()
     lines = logs.until("stopped")
     assert len(messages(lines, "stops_at_once")) == len(cluster.names)
     assert not messages(lines, "transfer", "stop_timeout_over")

@@ -7,6 +7,7 @@ import pytest
 
 from raftudp import LocalCluster
 from raftudp.operations.local import replica_processes
+from raftudp.operations.local.local_cluster import processes_of
 from tests.suites.integration.failing_disk import FailingCalls, why_no_library
 from tests.suites.integration.released_version import NEW, cluster_of, roll
 from tests.suites.integration.replicas import until_timeout, wait_until
@@ -58,7 +59,7 @@ def test_a_leader_with_a_hung_disk_hands_over_and_a_stop_waits(
     with LocalCluster(has_disks=True) as cluster, cluster.client(timeout=60) as client:
         client.put("a", "0")
         leader = cluster.leader()
-        processes = cluster.processes._processes
+        processes = processes_of(cluster)._processes
         follower = next(processes[name] for name in cluster.names if name != leader)
         log = cluster.directory / f"{leader}.log"
         disk.hang(processes[leader].pid)

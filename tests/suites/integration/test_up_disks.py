@@ -14,7 +14,12 @@ from raftudp.client.blocking_client import Client
 from raftudp.errors import RaftudpError
 from raftudp.operations.administration.administrative_command import CommandSettings
 from raftudp.operations.local.kept_directory import KeptDirectory
-from raftudp.operations.local.local_cluster import LocalCluster
+from raftudp.operations.local.local_cluster import (
+    LocalCluster,
+    initialize,
+    processes_of,
+    wait_until_answering,
+)
 from tests.suites.integration.up_process import DEADLINE_S, free_base_port, run_up, started_up
 
 pytestmark = pytest.mark.timeout(180)
@@ -232,19 +237,19 @@ def test_a_founding_does_not_wait_for_replicas_that_ended(tmp_path: Path) -> Non
     The error names all of them, with their last log lines.
     """
     cluster = LocalCluster(directory=tmp_path, has_disks=True)
-    processes = cluster.processes
+    processes = processes_of(cluster)
     processes.prepare()
     processes.start_all()
     try:
         with cluster.client() as client:
-            cluster.wait_until_answering(cluster.names)
+            wait_until_answering(cluster, cluster.names)
             for name in ("ss-1", "ss-2"):
                 client.stop(cluster.addresses[name])
                 assert processes.wait_until_ended(name, DEADLINE_S)
                 with (tmp_path / f"{name}.log").open("a") as log:
                     log.write(f"{name}: the disk is full\n")
             with pytest.raises(RaftudpError) as failed:
-                cluster.create(client, CommandSettings())
+                initialize(cluster, client, CommandSettings())
     finally:
         processes.end()
     for name in ("ss-1", "ss-2"):

@@ -9,6 +9,7 @@ import pytest
 
 from raftudp import AsyncClient, Client, Explanation, LocalCluster
 from raftudp.operations.administration.administrative_command import CommandSettings
+from raftudp.operations.local.local_cluster import initialize, processes_of, wait_until_answering
 from raftudp.operations.local.replica_processes import LocalReplica
 from raftudp.server.runtime.key_files.key_creation import create_key_file
 from tests.suites.integration.failing_disk import FailingCalls, why_no_library
@@ -39,14 +40,14 @@ async def _expect_async(cluster: LocalCluster, cause: str) -> None:
 def test_each_cause(tmp_path: Path) -> None:
     """Each failure is told from the others."""
     cluster = LocalCluster(directory=tmp_path)
-    processes = cluster.processes
+    processes = processes_of(cluster)
     try:
         processes.prepare()
         processes.start_all()
-        cluster.wait_until_answering(cluster.names)
+        wait_until_answering(cluster, cluster.names)
         with cluster.client() as client:
             expect(client, "not-created")
-            cluster.create(client, CommandSettings())
+            initialize(cluster, client, CommandSettings())
             expect(client, "none")
             _network_and_key(cluster, client)
             _processes(cluster, client, tmp_path)
@@ -75,14 +76,14 @@ def test_a_server_that_can_not_resolve_a_name(monkeypatch: pytest.MonkeyPatch) -
         cluster.kill(down)
         cluster.kill(other)
         servers = f"{third}={cluster.addresses[third]},{down}=nowhere.invalid:6000"
-        command_of = cluster.processes._command
+        command_of = processes_of(cluster)._command
 
         def command(replica: LocalReplica) -> list[str]:
             words = command_of(replica)
             words[words.index("--servers") + 1] = servers
             return [*words, "--address", f"elsewhere.invalid:{replica.port}"]
 
-        monkeypatch.setattr(cluster.processes, "_command", command)
+        monkeypatch.setattr(processes_of(cluster), "_command", command)
         cluster.start(other)
         found = expect(client, "name-not-resolved")
         assert (
@@ -102,9 +103,9 @@ def test_a_refused_vote(monkeypatch: pytest.MonkeyPatch) -> None:
         cluster.kill(down)
         cluster.kill(voter)
         cluster.start(behind)
-        command_of = cluster.processes._command
+        command_of = processes_of(cluster)._command
         patient = ("--election-timeout-ms", "5000-6000")
-        monkeypatch.setattr(cluster.processes, "_command", lambda r: [*command_of(r), *patient])
+        monkeypatch.setattr(processes_of(cluster), "_command", lambda r: [*command_of(r), *patient])
         cluster.start(voter)
         for _ in until_timeout():
             lines = {server.name: server.text for server in client.explain().servers}
@@ -153,7 +154,7 @@ def _processes(cluster: LocalCluster, client: Client, directory: Path) -> None:
 
 def _another_key(cluster: LocalCluster, client: Client, name: str) -> None:
     """A server that does not run is started with another key. The others refuse what it sends."""
-    processes = cluster.processes
+    processes = processes_of(cluster)
     key_file = processes.key_file
     processes.key_file = cluster.directory / "another-key"
     create_key_file(processes.key_file)

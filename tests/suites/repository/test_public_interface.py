@@ -1,5 +1,6 @@
 """The public interface is chosen: it is on the reference page, and both clients have it."""
 
+import ast
 import builtins
 import collections.abc
 import contextlib
@@ -26,10 +27,55 @@ def test_the_reference_page_has_each_export() -> None:
     assert not [name for name in raftudp.__all__ if name not in text]
 
 
+def shown_to_users(kind: type) -> set[str]:
+    """The public names of raftudp's that an editor offers: also attributes that any method sets."""
+    names: set[str] = set()
+    for base in kind.__mro__:
+        if not base.__module__.startswith("raftudp."):
+            continue
+
+        names.update(vars(base))
+        for node in ast.walk(api_reference.definition(base)):
+            match node:
+                case ast.Attribute(value=ast.Name("self"), ctx=ast.Store()):
+                    names.add(node.attr)
+    return {name for name in names if not name.startswith("_")} - set(dir(Exception))
+
+
+def documented(kind: type) -> set[str]:
+    """The members that the reference page lists for a class, its bases and its blocking form."""
+    page = api_reference.PAGE.read_text()
+    titles = {base.__name__ for base in kind.__mro__}
+    titles |= {title.removeprefix("Async") for title in titles}
+
+    names: set[str] = set()
+    for section in page.split("\n### "):
+        title, _, text = section.partition("\n")
+        if title in titles:
+            for item in re.findall(r"^- .*", text, re.MULTILINE):
+                names.update(re.findall(r"`(?:await )?(\w+)", item))
+    return names
+
+
+def test_an_exported_class_shows_only_what_the_manual_documents() -> None:
+    """What only raftudp needs is a function in the file of the class, or an internal object."""
+    names = set(raftudp.__all__) - {"__version__", "DELETE", *api_reference.NOT_DESCRIBED}
+    classes = [getattr(raftudp, name) for name in sorted(names)]
+
+    undocumented = [
+        f"{kind.__name__}.{member}"
+        for kind in classes
+        for member in shown_to_users(kind) - documented(kind)
+    ]
+
+    assert {"token", "lost", "check"} <= shown_to_users(raftudp.Held)
+    assert not undocumented
+
+
 def test_both_clients_have_the_same_methods() -> None:
     """With the same arguments and defaults. `Client` has a few more."""
     only_blocking = public(Client) - public(AsyncClient)
-    assert only_blocking == {*api_reference.ONLY_BLOCKING, "advance_revision"}
+    assert only_blocking == set(api_reference.ONLY_BLOCKING)
     for name in public(AsyncClient):
         assert parameters(getattr(Client, name)) == parameters(getattr(AsyncClient, name)), name
 

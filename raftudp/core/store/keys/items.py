@@ -34,16 +34,17 @@ class KeyNumbers:
         """The ID of the key's lease; 0 if it has none."""
         return self._numbers[2] if self._numbers else 0
 
-    def with_numbers(self, numbers: tuple[int, ...]) -> Self:
-        """Give a new object its create revision, version and lease."""
-        self._numbers = numbers
-        return self
-
     def _replace(self, **fields: Any) -> Self:
         replaced: Self = super()._replace(**fields)  # type: ignore[misc]  # of the named tuple
-        return replaced.with_numbers(self._numbers)
+        return with_numbers(replaced, self._numbers)
 
     __replace__ = _replace
+
+
+def with_numbers[KeyT: KeyNumbers](new: KeyT, numbers: tuple[int, ...]) -> KeyT:
+    """Give a new `Item` or `Change` its create revision, version and lease, and return it."""
+    new._numbers = numbers
+    return new
 
 
 class _ItemFields(NamedTuple):
@@ -66,5 +67,7 @@ def item_of(key: bytes, record: bytes, revision: int) -> Item:
     """Decode a key's stored record into an `Item` with the given revision."""
     if not record[0] & LONG_FLAG:
         return Item(key, record[REVISION_BYTES:], revision)
+
     item = Item(key, record[LONG_HEAD_BYTES:], revision)
-    return item.with_numbers(NUMBERS.unpack_from(record, NUMBERS_AT))
+    numbers = NUMBERS.unpack_from(record, NUMBERS_AT)
+    return with_numbers(item, numbers)

@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 import click
 
 from raftudp.common.program import variable
-from raftudp.errors import MachineError, RaftudpError, StorageError
+from raftudp.errors import MachineError, RaftudpError, StorageError, setting_of
 from raftudp.server.runtime.log.loggers import configure_logging
 from raftudp.server.runtime.log.telemetry import Telemetry
 from raftudp.server.runtime.setting import LogFormat
@@ -57,7 +57,7 @@ def _as_written(error: RaftudpError, from_environment: Collection[str]) -> str:
     """Return the text of an error. If the faulty setting came from an environment variable, the
     text names that variable.
     """
-    match error.setting:
+    match setting_of(error):
         case name, problem if name in from_environment:
             return f"{variable(name)}: {problem}"
         case _:

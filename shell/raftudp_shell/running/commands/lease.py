@@ -18,7 +18,7 @@ from raftudp.client.keys.types import LeaseInfo
 from raftudp.client.requests import ConditionalChange
 from raftudp.common.clock import boot_us
 from raftudp.common.durations import parse_duration
-from raftudp.errors import ClientError, LeaseNotFound, NotDone
+from raftudp.errors import ClientError, LeaseNotFound, NotDone, with_reason
 from raftudp_shell.parsing.arguments import CommandCall, WrongUsage
 from raftudp_shell.parsing.texts import counted, text_of, visible
 from raftudp_shell.printing.command_results import (
@@ -115,7 +115,7 @@ def keep_alive(context: CommandContext, lease: str) -> CommandResult:
                 raise
             except ClientError as error:
                 lost = f"the lease {lease_text(kept.id)} was not renewed in time, and may end: "
-                raise NotDone(lost).because(error) from error
+                raise with_reason(NotDone(lost), error) from error
 
 
 def _warn_of_ended_parent(lease: int) -> None:

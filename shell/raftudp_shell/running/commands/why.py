@@ -17,7 +17,7 @@ from raftudp.diagnosis.commands import ANOTHER_TERMINAL
 from raftudp.diagnosis.finding import for_prompt
 from raftudp.diagnosis.reports import Explanation
 from raftudp.diagnosis.server_lines import explanation_of
-from raftudp.errors import NoAnswer, NotDone, RaftudpError
+from raftudp.errors import NoAnswer, NotDone, RaftudpError, outcome_text
 from raftudp_shell.printing.command_results import CommandResult, ExitStatus, FailedCommand
 from raftudp_shell.running.context import CommandCode, CommandContext
 from raftudp_shell.running.findings import evidence_of, stopped_servers, urgent_advice
@@ -114,7 +114,7 @@ def error_text(context: CommandContext, error: RaftudpError) -> str:
     stopped = stopped_servers(context)
     if error.finding is not None:
         advice = urgent_advice(context, is_brief=True) if context.processes else None
-        return error.outcome + (advice or for_prompt(error.finding, context.places))
+        return outcome_text(error) + (advice or for_prompt(error.finding, context.places))
 
     are_all_stopped = stopped and len(stopped) == len(context.servers.known())
     if are_all_stopped and isinstance(error, NotDone | NoAnswer):

@@ -11,6 +11,7 @@ import pytest
 
 from raftudp import AsyncClient, AsyncHeld, Client, LockLost
 from raftudp.client.locks import leader_loop
+from raftudp.client.locks.held_lock import progress_of
 from tests.marks import thorough
 from tests.suites.integration.replicas import TIMEOUT_S
 from tests.suites.integration.scripted_servers import KEY, ScriptedServers
@@ -193,8 +194,8 @@ def test_a_pause_after_a_long_run_does_not_end_the_worker(
 
     async def work(held: AsyncHeld) -> str:
         nonlocal has_paused
-        first_end_us = held.progress.until_us
-        while not has_paused and held.progress.until_us == first_end_us:
+        first_end_us = progress_of(held).until_us
+        while not has_paused and progress_of(held).until_us == first_end_us:
             await asyncio.sleep(0.05)
         while not has_paused and held.left_s:
             threading.Event().wait(0.05)

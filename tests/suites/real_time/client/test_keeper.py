@@ -16,6 +16,7 @@ from raftudp import Client, LockLost, NotDone
 from raftudp.client.client_base import state_of
 from raftudp.client.keys.presence import PresenceJob
 from raftudp.client.locks import held_lock
+from raftudp.client.locks.held_lock import progress_of
 from raftudp.client.locks.thread_keeper import LostEvent
 from raftudp.client.requests import ReadChanges, Release
 from raftudp.core.store.commands import PutWithTtl, RenewTtl
@@ -265,7 +266,7 @@ async def test_a_late_answer_does_not_bring_a_lost_lock_back(client: Holder) -> 
 
     async def stand_still(operation: object) -> None:
         if isinstance(operation, RenewTtl) and not seen:
-            client.now_us = held.progress.until_us
+            client.now_us = progress_of(held).until_us
             seen.append(held.lost.is_set())
 
     seen: list[bool] = []

@@ -61,17 +61,8 @@ SECTIONS = {
 }
 """In the order in which a user meets them. The other errors and the classes for asyncio follow."""
 NOT_DESCRIBED = ("ConditionalChange", "Fetched", "Found")
-ONLY_BLOCKING = ("lifetimes",)
+ONLY_BLOCKING = ("lifetimes", "advance_revision")
 CREATED_BY_USERS = {"Client", "AsyncClient", "LocalCluster"}
-INTERNAL = {
-    *("progress", "is_released", "client_closed", "ask_to_stop", "check_time"),  # of Held
-    *("take", "is_client_closed", "may_be_taken"),  # of Lock
-    *("processes", "create", "close_clients", "wait_until_answering"),  # of LocalCluster
-    *("Client.keys", "AsyncClient.keys", "with_numbers", "advance_revision"),
-    *("of_setting", "because", "without_advice", "setting", "outcome"),  # of errors
-    *("is_final", "route"),  # of errors
-}
-"""Members that only other modules of raftudp use."""
 Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 
@@ -149,10 +140,6 @@ def attributes(body: list[ast.stmt]) -> Iterator[tuple[str, str, str]]:
                 yield name, f"{name}: {kind}" if kind else name, docstring
 
 
-def is_public(kind: type, name: str) -> bool:
-    return name[0] != "_" and not {name, f"{kind.__name__}.{name}"} & INTERNAL
-
-
 def members(kind: type) -> dict[str, tuple[str, str]]:
     """The declaration and docstring of each public member, also from internal base classes."""
     found: dict[str, tuple[str, str]] = {}
@@ -184,7 +171,7 @@ def members(kind: type) -> dict[str, tuple[str, str]]:
                 declaration = declaration.replace("HeldT", kind.__name__.replace("Lock", "Held"))
                 found.pop(name, None)  # an override has the place that its own class gives it
                 found[name] = declaration, ast.get_docstring(node) or ""
-    return {name: one for name, one in found.items() if is_public(kind, name)}
+    return {name: one for name, one in found.items() if not name.startswith("_")}
 
 
 def without_usual_types(declaration: str) -> str:
@@ -229,11 +216,11 @@ def described(kind: type) -> Iterator[str]:
     if other := DESCRIBED_BY.get(kind.__name__):
         known = {docstring for _, docstring in members(other).values()}
         found |= {name: (text, "") for name, (text, about) in found.items() if about in known}
-    reads = {name: found.pop(name) for name in ONLY_BLOCKING if name in found}
+    only_blocking = {name: found.pop(name) for name in ONLY_BLOCKING if name in found}
     yield from listed(found)
-    if reads:
-        yield "#### Reads that only `Client` has"
-        yield from listed(reads)
+    if only_blocking:
+        yield "#### Methods that only `Client` has"
+        yield from listed(only_blocking)
 
 
 def page() -> str:
