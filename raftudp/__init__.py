@@ -267,4 +267,6 @@ if not TYPE_CHECKING:  # a type checker that sees `__getattr__` accepts any miss
 
 
 def __dir__() -> list[str]:
-    return sorted(set(globals()).union(*_EXPORTS.values()))
+    names = set(globals())
+    names.update(*_EXPORTS.values())
+    return sorted(names)

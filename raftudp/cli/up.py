@@ -168,6 +168,7 @@ def up(
                 with undisturbed():
                     failures = _failures(cluster)
                     processes_of(cluster).end()
+
         _tell_failures(failures, directory.path)
         keeps_files = bool(failures)
     except ConfigurationError as error:
@@ -244,10 +245,15 @@ def _cluster(
 ) -> LocalCluster:
     if isinstance(directory, KeptDirectory):
         replicas, base_port, machine = directory.layout
+    if replicas is None:
+        replicas = REPLICAS
+    if base_port is None:
+        base_port = BASE_PORT
+
     return LocalCluster(
-        REPLICAS if replicas is None else replicas,
+        replicas,
         directory=directory.path,
-        base_port=BASE_PORT if base_port is None else base_port,
+        base_port=base_port,
         has_disks=isinstance(directory, KeptDirectory),
         machine=machine,
     )
@@ -320,10 +326,14 @@ def _up(
             places=Places(str(cluster.marker_file), str(cluster.key_file)),
         )
 
-        # `run_guarded` has replaced a closed input with /dev/null too.
-        if not commands and os.path.samestat(os.fstat(0), Path(os.devnull).stat()):
+        if not commands and _has_no_input():
             output.note(_NO_INPUT)
         return status
+
+
+def _has_no_input() -> bool:
+    """Whether standard input is /dev/null, with which `run_guarded` also replaces a closed one."""
+    return os.path.samestat(os.fstat(0), Path(os.devnull).stat())
 
 
 def _content_before(
@@ -376,20 +386,20 @@ def _bring_back(
     in the shell.
     """
     cluster_id = before.cluster.cluster_id.hex()
+    servers = list(cluster.addresses.items())
+    marker = FileMarker(cluster.marker_file)
+    settings = CommandSettings(
+        CREATION_TIMEOUT_S,
+        key_file=str(cluster.key_file),
+        sleep=lambda pause_s: _sleep(cluster, pause_s),
+        prompt=Prompt.SHELL_OF_UP,
+    )
+
     try:
-        created = create_cluster(
-            list(cluster.addresses.items()),
-            FileMarker(cluster.marker_file),
-            AdminSteps(client),
-            CommandSettings(
-                CREATION_TIMEOUT_S,
-                key_file=str(cluster.key_file),
-                sleep=lambda pause_s: _sleep(cluster, pause_s),
-                prompt=Prompt.SHELL_OF_UP,
-            ),
-        )
+        created = create_cluster(servers, marker, AdminSteps(client), settings)
         for notice in created.notices:
             output.note(notice)
+
         serves = not created.notices
         became = "is running" if serves else "does not serve clients yet"
         output.note(f"cluster {cluster_id} {became}: {_places(cluster)}")
@@ -474,9 +484,11 @@ def _second_terminal(cluster: LocalCluster, *, is_recorded: bool) -> str:
     """Return the note on how to open another shell. It has the program's path if a new terminal may
     not find the program.
     """
-    path = f"{shlex.quote(programs)}/" if (programs := programs_directory()) else ""
+    programs = programs_directory()
+    path = f"{shlex.quote(programs)}/" if programs else ""
     if is_recorded and _is_found(cluster):
         return f"In another terminal: {path}raftudp shell"
+
     places = Places(str(cluster.marker_file), str(cluster.key_file))
     command = shell_command(list(cluster.addresses.items()), places)
     return f"In another terminal:\n{path}{command}"
@@ -507,11 +519,12 @@ def _places(cluster: LocalCluster) -> str:
 
 def _watch(cluster: LocalCluster, output: Output) -> None:
     """Run until a signal arrives, and report replicas that end by themselves."""
+    processes = processes_of(cluster)
     with suppress(KeyboardInterrupt, Ended):
         told: set[str] = set()
         while True:
-            for name in processes_of(cluster).ended() - told:
-                failure = processes_of(cluster).failure(name)
+            for name in processes.ended() - told:
+                failure = processes.failure(name)
                 how = "has ended" if failure is None else failure.text
                 output.note(f"{name} {how}; its log is {cluster.directory}/{name}.log")
                 told.add(name)
@@ -520,7 +533,8 @@ def _watch(cluster: LocalCluster, output: Output) -> None:
 
 def _failures(cluster: LocalCluster) -> dict[str, ProcessFailure]:
     """Return the failure of each replica process that has failed, by replica name."""
-    found = {name: processes_of(cluster).failure(name) for name in cluster.names}
+    processes = processes_of(cluster)
+    found = {name: processes.failure(name) for name in cluster.names}
     return {name: failure for name, failure in found.items() if failure is not None}
 
 

@@ -321,13 +321,16 @@ class _ExistingLeaseJob(_LeaseJob):
     def _obtain(self) -> JobSteps:
         lease = self._lease
         sent_us = boot_us()
-        answer = yield AskCluster(Question(renewal_of(lease_name(lease.id))), self.timeout_s)
+        renewal = renewal_of(lease_name(lease.id))
+        answer = yield AskCluster(Question(renewal), self.timeout_s)
         ttl_ms = value_or_raise(answer, RenewalAnswer).ttls_ms[0]
+
         if ttl_ms is None:  # the leader has not applied its grant or its end yet
             receipt = yield from self._execute(KeepLease(lease.id))
             ttl_ms = receipt.numbers[0]
         if not ttl_ms:
             raise error_of(Failure.LEASE_NOT_FOUND)
+
         lease._learn_ttl(ttl_ms)
         yield from self._confirm_first(sent_us)
 

@@ -52,7 +52,9 @@ async def run_as_leader_async[T](
 
     if is_client_closed(lock):
         await asyncio.sleep(0)  # otherwise a loop around this call would stop the event loop
-    return await until_terminated(lambda: _AsyncCandidate(lock).lead(work))
+
+    candidate = _AsyncCandidate(lock)
+    return await until_terminated(lambda: candidate.lead(work))
 
 
 class _AsyncTermination(SigtermHandler):
@@ -132,6 +134,7 @@ async def until_terminated[T](
     task = asyncio.create_task(start())
     termination.add_task(task, stop or task.cancel)
     cancellations = cancellation_count()
+
     try:
         try:
             result = await task
@@ -140,6 +143,7 @@ async def until_terminated[T](
         except asyncio.CancelledError:
             if not termination.is_requested or cancellation_count() > cancellations:
                 raise
+
         await termination.passed_on.wait()
         return None
     finally:

@@ -117,7 +117,8 @@ class KeptBlock[T](_OneUse[ThreadKeeper, T]):
                 raise InvalidRequest(_NOT_COVERED.format(function))
             return result
 
-        return wraps(function)(generate if inspect.isgeneratorfunction(function) else call)
+        wrapper = generate if inspect.isgeneratorfunction(function) else call
+        return wraps(function)(wrapper)
 
     @asynccontextmanager
     async def _another_async(self) -> AsyncIterator[None]:
@@ -157,7 +158,8 @@ def _cover_async(
 ) -> Decorated:
     async def call(*arguments: object, **options: object) -> object:
         async with new_block():
-            if not inspect.isawaitable(result := function(*arguments, **options)):
+            result = function(*arguments, **options)
+            if not inspect.isawaitable(result):
                 raise InvalidRequest(_NOT_COVERED.format(function))
             return await result
 
@@ -171,12 +173,15 @@ def _cover_async(
                     value = await step
                 except StopAsyncIteration:
                     return
+
                 try:
-                    step = generator.asend((yield value))
+                    sent = yield value
+                    step = generator.asend(sent)
                 except GeneratorExit:
                     await generator.aclose()
                     raise
                 except BaseException as error:
                     step = generator.athrow(error)
 
-    return wraps(function)(generate if inspect.isasyncgenfunction(function) else call)
+    wrapper = generate if inspect.isasyncgenfunction(function) else call
+    return wraps(function)(wrapper)

@@ -207,14 +207,17 @@ class Keeper(ABC):
             return lambda: None
 
     def _renew(self, batch: list[tuple[KeeperJob, Renew]]) -> None:
-        question = Question(renewal_of(b"".join([lease_name(step.lease) for _, step in batch])))
+        names = [lease_name(step.lease) for _, step in batch]
+        renewal = renewal_of(b"".join(names))
         timeout_s = min([step.timeout_s for _, step in batch])
-        self._ask(question, timeout_s, partial(self._post, self._renewed, batch))
+        receive = partial(self._post, self._renewed, batch)
+        self._ask(Question(renewal), timeout_s, receive)
 
     def _renewed(
         self, batch: list[tuple[KeeperJob, Renew]], answer: RenewalAnswer | ClientError
     ) -> None:
         for at, (job, step) in enumerate(batch):
-            self._resume(
-                job, step, answer if isinstance(answer, ClientError) else answer.ttls_ms[at]
-            )
+            if isinstance(answer, ClientError):
+                self._resume(job, step, answer)
+            else:
+                self._resume(job, step, answer.ttls_ms[at])

@@ -85,6 +85,7 @@ class Candidate[LockT: LockObject[Any, Any], HeldT: (Held, AsyncHeld)](ABC):
                     break
                 if not is_passing(error):
                     raise
+
                 self._warn(f"can't ask for the lock, and will try again: {error}")
                 await self._sleep(RETRY_S)
         return None

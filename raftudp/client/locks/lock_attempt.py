@@ -81,17 +81,22 @@ class LockAttempt:
         progress = self.progress
         now_us = boot_us()
         left_s = self._left_s()
+
         if left_s <= 0:
-            raise self.not_free() if progress.has_waited else self.too_late()
+            if progress.has_waited:
+                raise self.not_free()
+            raise self.too_late()
         if progress.due_us > now_us:
-            return min((progress.due_us - now_us) / 1_000_000, left_s), None
+            pause_s = (progress.due_us - now_us) / 1_000_000
+            return min(pause_s, left_s), None
 
         request = progress.next_request(now_us, self._wanted.cluster())
         self._is_writing = isinstance(request, PutWithTtl)
         if progress.has_waited and self._is_writing:
             left_s = max(left_s, ATTEMPT_S)
         if isinstance(request, ReadChanges):  # the leader must not wait for a client that gave up
-            request = request._replace(wait_ms=min(request.wait_ms, int(left_s * 1_000)))
+            wait_ms = min(request.wait_ms, int(left_s * 1_000))
+            request = request._replace(wait_ms=wait_ms)
         return left_s, request
 
     def take(self, value: Value | ClientError) -> None:
@@ -141,13 +146,12 @@ class LockAttempt:
         unknown_s = (boot_us() - self._answered_us) / 1_000_000
         if unknown_s < OUTDATED_S:
             return self.not_free()
-        return with_reason(
-            LockHeld(
-                f"not done: the lock {self._wanted.name!r} was held {unknown_s:.0f} s ago, and nothing"
-                " is known of it since: "
-            ),
-            error,
+
+        held = LockHeld(
+            f"not done: the lock {self._wanted.name!r} was held {unknown_s:.0f} s ago, and nothing"
+            " is known of it since: "
         )
+        return with_reason(held, error)
 
     def not_free(self) -> LockHeld:
         """The error if the lock did not become free."""

@@ -156,7 +156,8 @@ class ReleaseGuard:
             vars(error)[_FAILED_LOCK] = {id(self): call.order}
             raise
         finally:
-            call.holder = ref(job) if (job := self._running_job()) else None
+            job = self._running_job()
+            call.holder = ref(job) if job else None
 
         call.is_poll = True
         # `threading.Condition` tries the lock that it holds.

@@ -135,8 +135,12 @@ class LostEvent(threading.Event):
         end_s = inf if timeout is None else monotonic_s() + timeout
         waiter: SimpleQueue[None] = queue.SimpleQueue()  # gevent may have replaced it by now
         self._waiters.append(waiter)
+
         try:
-            while not self.is_set() and (rest_s := end_s - monotonic_s()) > 0:
+            while not self.is_set():
+                rest_s = end_s - monotonic_s()
+                if not rest_s > 0:  # a timeout of NaN ends too
+                    break
                 with suppress(Empty):
                     waiter.get(timeout=min(rest_s, self._left_s()))
         finally:

@@ -122,9 +122,15 @@ class Controls:
         here = process_evidence(
             self.faults().stopped, own.failure, own.set_aside(), has_disks=own.has_disks
         )
+
+        named_reports = []
+        for report in evidence.reports:
+            name = report.name or names.get(report.server)
+            named_reports.append(report._replace(name=name))
+
         return replace(
             evidence,
-            reports=[r._replace(name=r.name or names.get(r.server)) for r in evidence.reports],
+            reports=named_reports,
             places=evidence.places._replace(prompt=Prompt.SHELL_OF_UP),
             processes=self.with_faults(here),
         )

@@ -100,6 +100,7 @@ class KeptDirectory:
             layout = _read(self.path)
             if layout is None:
                 raise
+
             ports = consecutive(layout.base_port, layout.replicas)
             servers = [(f"ss-{number}", f"{HOST}:{port}") for number, port in enumerate(ports)]
             places = Places(str(self.path / "marker"), str(self.path / _KEY))
@@ -187,6 +188,7 @@ def _delete_moved(aside: Path, data: Path) -> None:
             place = data / f"{SET_ASIDE}{number:06}"
         folder.rename(place)
         sync(data)
+
     if aside.exists():
         shutil.rmtree(aside)
 

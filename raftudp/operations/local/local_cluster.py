@@ -69,8 +69,13 @@ class LocalCluster:
         if directory is not None and (why := why_not_new(str(directory))):
             raise ConfigurationError(f"directory: {why}")
 
-        reserved = ReservedPorts(replicas if base_port is None else 0)
-        ports = reserved.ports if base_port is None else consecutive(base_port, replicas)
+        ports: Sequence[int]
+        if base_port is None:
+            reserved = ReservedPorts(replicas)
+            ports = reserved.ports
+        else:
+            reserved = ReservedPorts(0)
+            ports = consecutive(base_port, replicas)
 
         temporary = None
         if directory is None:

@@ -90,6 +90,7 @@ class Partition:
         copy = _copy_socket(process.pid, self._ports[name])
         if copy is None:
             return False
+
         group = self._group_of.get(name)
         unheard = [
             port for other, port in self._ports.items() if self._group_of.get(other) != group
@@ -150,7 +151,9 @@ def _attach(bound: socket.socket, unheard: Sequence[int]) -> None:
     count = len(unheard)
     tests = [(_IF_EQUAL, count - number, 0, port) for number, port in enumerate(unheard)]
     steps = [_LOAD_SENDER_PORT, *tests, (_RETURN, 0, 0, _ALL_BYTES), (_RETURN, 0, 0, 0)]
-    program = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+
+    instructions = [struct.pack("HBBI", *step) for step in steps]
+    program = ctypes.create_string_buffer(b"".join(instructions))
     setting = struct.pack("HP", len(steps), ctypes.addressof(program))
     bound.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, setting)
 

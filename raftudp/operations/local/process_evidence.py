@@ -14,7 +14,11 @@ def process_evidence(
     has_disks: bool,
 ) -> LocalProcesses:
     """Which replicas have ended, and why."""
-    failures = {name: failure for name in stopped if (failure := failure_of(name))}
+    failures = {}
+    for name in stopped:
+        if failure := failure_of(name):
+            failures[name] = failure
+
     return LocalProcesses(
         stopped,
         has_disks,

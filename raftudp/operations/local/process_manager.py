@@ -25,11 +25,13 @@ class ProcessManager:
     def __init__(self, cluster: LocalCluster, client: Client) -> None:
         self._cluster = cluster
         self._client = client
-        self.has_disks = processes_of(cluster).has_disks
-        self.set_aside = processes_of(cluster).set_aside
-        self.is_running = processes_of(cluster).is_running
-        self.failure = processes_of(cluster).failure
-        self.wait_until_ended = processes_of(cluster).wait_until_ended
+
+        processes = processes_of(cluster)
+        self.has_disks = processes.has_disks
+        self.set_aside = processes.set_aside
+        self.is_running = processes.is_running
+        self.failure = processes.failure
+        self.wait_until_ended = processes.wait_until_ended
         self.start = cluster.start
 
     def forget(self, names: Sequence[str]) -> None:
@@ -62,11 +64,14 @@ class ProcessManager:
         servers = list(self._cluster.addresses.items())
         marker = FileMarker(self._cluster.marker_file)
         settings = self._settings(progress)
+
         with self._cluster.client() as client:  # `self._client` expects the lost cluster
             before = marker.read()
             answers = [report.answer for report in client.status()]
-            if before is None or any(answer and answer.cluster for answer in answers):
+            has_data = any(answer and answer.cluster for answer in answers)
+            if before is None or has_data:
                 return create_cluster(servers, marker, AdminSteps(client), settings)
+
             lost = before.cluster.cluster_id
             return replace_lost_cluster(
                 servers, marker, AdminSteps(client), settings, lost=lost, confirm=confirm

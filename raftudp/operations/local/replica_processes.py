@@ -149,6 +149,7 @@ class ReplicaProcesses:
     def _command(self, replica: LocalReplica) -> list[str]:
         servers = ",".join(f"{name}={address}" for name, address in self.addresses.items())
         disk = ["--data-directory", str(self._data(replica.name))] if self.has_disks else []
+        machine = [] if self.machine is None else ["--machine", self.machine]
         return [
             *(sys.executable, *import_path_options(), "-m", "raftudp", "serve"),
             *("--name", replica.name),
@@ -161,7 +162,7 @@ class ReplicaProcesses:
             *("--data-bytes-maximum", str(self._data_bytes_maximum())),
             *("--log-level", "debug"),  # `raftudp timeline` shows more with it
             *disk,
-            *(() if self.machine is None else ("--machine", self.machine)),
+            *machine,
         ]
 
     def _data_bytes_maximum(self) -> int:
@@ -282,9 +283,8 @@ class ReplicaProcesses:
             if (names is None or replica.name in names) and not self.is_running(replica.name)
         ]
         if ended:
-            raise RaftudpError(
-                "\n".join(f"{replica.name} ended {when}{_last_lines(replica)}" for replica in ended)
-            )
+            reports = [f"{replica.name} ended {when}{_last_lines(replica)}" for replica in ended]
+            raise RaftudpError("\n".join(reports))
 
     def ended(self) -> set[str]:
         """The replicas whose processes were started and have ended."""
@@ -321,6 +321,7 @@ class ReplicaProcesses:
             if process.poll() is None:
                 process.send_signal(ALL_STOP_SIGNAL)
                 process.send_signal(signal.SIGCONT)  # it may be paused
+
         deadline = monotonic_s() + END_TIMEOUT_S
         for process in self._processes.values():
             try:

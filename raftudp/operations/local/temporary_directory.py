@@ -53,8 +53,9 @@ class TemporaryDirectory:
 
 def remove_abandoned() -> list[Path]:
     """Delete the directories of this user's runs that were killed. Returns their paths."""
+    parent = Path(tempfile.gettempdir())
     removed = []
-    for path in sorted(Path(tempfile.gettempdir()).glob(f"{PREFIX}*")):
+    for path in sorted(parent.glob(f"{PREFIX}*")):
         with suppress(OSError), _abandoned(path):
             shutil.rmtree(path)
             removed.append(path)
@@ -73,6 +74,7 @@ def _abandoned(path: Path) -> Iterator[None]:
         lock = os.open(_LOCK, os.O_WRONLY | os.O_NOFOLLOW, dir_fd=directory)
     finally:
         os.close(directory)
+
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         yield

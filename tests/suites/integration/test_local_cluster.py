@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from raftudp import ConfigurationError, LocalCluster, RaftudpError
+from raftudp.operations.local.local_cluster import processes_of
 from tests.suites.integration.replicas import wait_until
 from tests.suites.integration.up_process import environment, replicas_of, wait_until_gone
 
@@ -124,4 +125,4 @@ def test_a_shared_cluster_that_does_not_work_is_replaced(
     lost.wipe(*lost.names)
     with raftudp_cluster_source().client(timeout=30) as client:
         assert client.put("a", "1")
-    assert not lost.processes.running()
+    assert not processes_of(lost).running()

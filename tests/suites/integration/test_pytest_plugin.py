@@ -53,7 +53,8 @@ def test_after_a_fault(fault, for_all_tests, raftudp_shared_cluster, raftudp_cli
     with lock:
         assert raftudp_client.holder("report") and raftudp_client.get("child")
     if fault == "kill all":
-        cluster.processes.kill(cluster.names)
+        for name in cluster.names:
+            cluster.kill(name)
     elif fault != "none":
         getattr(cluster, fault)(cluster.leader())
 

@@ -52,7 +52,7 @@ def documented(kind: type) -> set[str]:
     for section in page.split("\n### "):
         title, _, text = section.partition("\n")
         if title in titles:
-            for item in re.findall(r"^- .*", text, re.MULTILINE):
+            for item in re.findall(r"^- .*(?:\n  `.*)*", text, re.MULTILINE):
                 names.update(re.findall(r"`(?:await )?(\w+)", item))
     return names
 
