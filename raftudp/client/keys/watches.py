@@ -223,7 +223,8 @@ class WatchProgress:
             if not contents:
                 self.revision = self._contents_at if changes else self._read
             numbers = (item.create_revision, item.version, item.lease)
-            return with_numbers(Change(*item, more=bool(contents)), numbers)
+            change = Change(*item, more=bool(contents))
+            return with_numbers(change, numbers)
 
         if not changes:
             return None

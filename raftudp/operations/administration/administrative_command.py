@@ -226,11 +226,13 @@ class AdministrativeCommand:
         """
         outcomes = self._replicas.ask_status([a for _, a in servers], timeout=timeout_s)
         self._note_unresolved(outcomes.values())
-        self._send_errors = {
-            address: route_of(outcome).send_error
-            for address, outcome in outcomes.items()
-            if isinstance(outcome, NoAnswer) and route_of(outcome).send_error
-        }
+
+        self._send_errors = {}
+        for address, outcome in outcomes.items():
+            if not isinstance(outcome, NoAnswer):
+                continue
+            if send_error := route_of(outcome).send_error:
+                self._send_errors[address] = send_error
 
         answers: dict[str, StatusAnswer] = {}
         for name, address in servers:
