@@ -95,8 +95,8 @@ def read_page(
         if start < end and counts:
             total += yield from _count_at(store, start, end, place)
 
-    page_bytes = sum(map(len, keys + records))
-    yield work_of(0, page_bytes)
+    copied_bytes = sum(map(len, keys + records))
+    yield work_of(0, copied_bytes)
 
     if not counts:
         total = min(total, len(keys) + 1)
