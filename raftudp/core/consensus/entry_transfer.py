@@ -145,8 +145,7 @@ class EntryTransfer:
         """The log index of the first entry in the unacknowledged messages. None if all are
         acknowledged.
         """
-        messages = self._messages.values()
-        first = self._lone or next(iter(messages), None)
+        first = self._lone or next(iter(self._messages.values()), None)
         return None if first is None else first.previous + 1
 
     def fits(self, body_bytes: int) -> bool:

@@ -74,10 +74,7 @@ def allowed(membership: Membership, name: str) -> Membership:
 
 
 def _with(membership: Membership, name: str, change: Callable[[Member], Member]) -> Membership:
-    members = []
-    for member in membership.members:
-        if member.name == name:
-            members.append(change(member))
-        else:
-            members.append(member)
-    return Membership(tuple(members), membership.dismissed)
+    members = tuple(
+        change(member) if member.name == name else member for member in membership.members
+    )
+    return Membership(members, membership.dismissed)

@@ -117,8 +117,8 @@ def may_run(operation: Operation) -> bool:
             return application_may_change(key)
         case commands.Transaction(expected, puts, deletes):
             written = [key for key, _ in puts]
-            may_compare = all(_is_visible(key) for key, _ in expected)
             changed = (*written, *deletes)
+            may_compare = all(_is_visible(key) for key, _ in expected)
             return may_compare and all(map(application_may_change, changed))
         case keyspace.DeletePrefix(prefix):
             intervals = deletable_intervals(prefix)

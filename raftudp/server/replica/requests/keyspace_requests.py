@@ -160,11 +160,8 @@ class KeyspaceRequests:
         return self._estimated_result(fetches, receipt) if fetches else encode_result(receipt, ())
 
     def _estimated_result(self, fetches: _Fetches, receipt: Receipt) -> Stepwise[bytes]:
-        estimate = 0
-        for fetch, _ in fetches:
-            estimate += SMALL_WORK if fetch.end else 1
+        estimate = sum(SMALL_WORK if fetch.end else 1 for fetch, _ in fetches)
         yield estimate
-
         return (yield from self._with_pages(fetches, receipt))
 
     def _with_pages(self, fetches: _Fetches, receipt: Receipt) -> Stepwise[bytes]:

@@ -134,9 +134,9 @@ def find(machine: ReplicatedState, search: Search, asked: Place) -> Stepwise[Wat
         current = machine.store.revision
         revision_of = revisions.offset.__add__
 
-    known = revisions.first_known
-    if place.after < known:
-        return WatchResult(_lacking(form, Loss.DROPPED, revision_of(known)))
+    first_known = revisions.first_known
+    if place.after < first_known:
+        return WatchResult(_lacking(form, Loss.DROPPED, revision_of(first_known)))
 
     try:
         events, reached = yield from read_events(
