@@ -338,7 +338,7 @@ class RecoveryError(ClientError):
     """A cluster was not recovered, or not completely. The text says what to do."""
 
 
-# ---- what only raftudp needs of an error: these are no methods, because users hold the errors
+# ---- what only raftudp needs of an error: these are not methods, because users hold the errors
 
 
 def setting_error[ErrorT: RaftudpError](kind: type[ErrorT], name: str, problem: str) -> ErrorT:

@@ -141,7 +141,8 @@ def needs_all(wanted: Range) -> bool:
 
 def _passes(item: KeyValue, wanted: Range) -> bool:
     modified = item.mod_revision
+    if not wanted.min_mod_revision <= modified <= (wanted.max_mod_revision or modified):
+        return False
+
     created = item.create_revision
-    is_modified_in = wanted.min_mod_revision <= modified <= (wanted.max_mod_revision or modified)
-    is_created_in = wanted.min_create_revision <= created <= (wanted.max_create_revision or created)
-    return is_modified_in and is_created_in
+    return wanted.min_create_revision <= created <= (wanted.max_create_revision or created)
