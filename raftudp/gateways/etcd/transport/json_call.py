@@ -152,9 +152,7 @@ class JsonCall:
                 raise EtcdError(*failures.TOO_LARGE)
 
             await self._share.take(MESSAGE_WORK * work_of(len(body), count))
-            text = body.decode().strip(_SPACE)
-            decoded = DECODER.decode(text or "{}")
-            del text  # it may be large
+            decoded = DECODER.decode(body.decode().strip(_SPACE) or "{}")
             return [message_from(decoded, self._kind)]
         except (ValueError, RecursionError) as error:
             reason = f"raftudp: the body is not valid for this call: {str(error)[:200]}"
@@ -310,8 +308,7 @@ async def json_of(message: Proto, share: Share) -> str:
         if isinstance(value, Message):
             text = await json_of(value, share)
         elif field.message_type is not None:
-            element_texts = [await json_of(each, share) for each in value]
-            text = f"[{','.join(element_texts)}]"
+            text = f"[{','.join([await json_of(each, share) for each in value])}]"
         elif isinstance(value, bytes | str | int):
             value_bytes = len(value) if isinstance(value, bytes) else 0
             await share.take(MESSAGE_WORK * work_of(value_bytes))

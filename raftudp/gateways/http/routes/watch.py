@@ -55,12 +55,11 @@ class _EventStream(Response):
         except (ClientError, HttpError, ClientDisconnect) as error:
             if isinstance(error, ClientError):
                 failure: HttpError | ClientDisconnect = caller.translate(error)
-                cause: BaseException | None = error
             else:
                 failure = error
-                cause = error.__cause__
 
             if not self._has_started:
+                cause = error.__cause__ if failure is error else error
                 raise failure from cause
             if isinstance(failure, HttpError) and not self._is_within_event:
                 last = error_event(failure)
