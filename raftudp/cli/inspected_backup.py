@@ -122,11 +122,10 @@ def _etcd_lines(facts: BackupFacts, etcd: EtcdFacts) -> list[str]:
         leases = f"{facts.leases:,} with {counted(etcd.keys_with_lease)}"
         lines.append(f"leases       {leases}; a restore starts their time again")
 
-    authentication = "enabled" if etcd.is_auth_enabled else None
     left_out = {
         "earlier values and deletions": etcd.earlier_changes,
         "members": etcd.members,
-        "authentication": authentication,
+        "authentication": "enabled" if etcd.is_auth_enabled else None,
         "users": ", ".join(etcd.users),
         "roles": ", ".join(etcd.roles),
         "alarms": ", ".join(etcd.alarms),

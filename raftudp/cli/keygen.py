@@ -52,7 +52,6 @@ def keygen(file: str | None, application: bool, key_file: str | None) -> None:
             servers = os.environ.get("RAFTUDP_SERVERS")
             pods = [name for name, _ in parse_named_servers(servers)] if servers else []
             is_new = fill_secret(file, replicas=pods)
-
             if is_new:
                 click.echo(f"{file} has a new key")
             else:

@@ -170,7 +170,7 @@ def _start_files(
             is_abandoned = partial(has_up_moved, source)
 
     opened = {name: _open(name) for name in files_in(files)}
-    is_live = follows or any(not is_regular(file) for file in opened.values())
+    is_live = follows or not all(map(is_regular, opened.values()))
 
     read = partial(
         read_files, opened, sources, selection, follows=follows, is_abandoned=is_abandoned

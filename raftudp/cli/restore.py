@@ -194,8 +194,8 @@ def restore_command(
 
     output = Output(as_json=as_json)
     if not save_current:
-        beside = Path("stdin") if str(file) == STANDARD_STREAM else file
-        save_current = new_name(beside)
+        backup_path = Path("stdin") if str(file) == STANDARD_STREAM else file
+        save_current = new_name(backup_path)
     save_to = destination(save_current, "nothing was changed")
     is_stdout = isinstance(save_to, StandardOutput)
 

@@ -74,8 +74,7 @@ class PromptDisplay:
         self._menu: CompletionState | None = None
 
     def clear(self) -> None:
-        sequence = "\n" if self._terminal.is_dumb else _CLEAR
-        self._terminal.write(sequence)
+        self._terminal.write("\n" if self._terminal.is_dumb else _CLEAR)
         self._forget()
 
     def finish(self, prompt: str, text: str, *, is_entered: bool = False) -> None:

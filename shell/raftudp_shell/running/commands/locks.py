@@ -117,13 +117,11 @@ def _warning(lock: _HeldLock) -> str:
 def _unlock_fields(
     name: bytes | None, holder: Holder | None, outcome: CommandOutcome, *, found: bool | None
 ) -> JsonObject:
-    owner = None if holder is None else holder.owner
-    token = None if holder is None else holder.token
     return {
         "operation": "unlock",
         "name": text_or_base64(name),
-        "owner": owner,
-        "token": token,
+        "owner": None if holder is None else holder.owner,
+        "token": None if holder is None else holder.token,
         "found": found,
         "outcome": outcome,
     }

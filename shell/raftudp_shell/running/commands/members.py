@@ -221,10 +221,10 @@ def _start_advice(context: CommandContext, best: StatusAnswer, name: str, runnin
 
     meanings = {UNKNOWN_ADDRESS: "its address", UNKNOWN_MACHINE: "the others' state machine"}
     unknown = [f"{meanings[word]} in place of {word}" for word in meanings if word in command.note]
-    where = f", with {' and '.join(unknown)}" if unknown else ""
+    details = f", with {' and '.join(unknown)}" if unknown else ""
     if has_directory:
-        where += ", and with a --data-directory of its own like the other servers"
-    return f". To start it{where}:\n{command}"
+        details += ", and with a --data-directory of its own like the other servers"
+    return f". To start it{details}:\n{command}"
 
 
 def _pod_advice(namespace: str | None, name: str, servers: set[str]) -> str:
