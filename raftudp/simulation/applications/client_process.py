@@ -198,10 +198,10 @@ class ClientProcess:
             clock_gettime_ns=lambda _clock: 1_000 * loop.now_us,
             time_ns=self.surroundings.time_ns,
         )
-        draws = {
-            name: getattr(self.random, name) for name in ("random", "getrandbits", "randbytes")
-        }
-        seeded_draws = [(SystemRandom, name, staticmethod(draw)) for name, draw in draws.items()]
+        seeded_draws = [
+            (SystemRandom, name, staticmethod(getattr(self.random, name)))
+            for name in ("random", "getrandbits", "randbytes")
+        ]
 
         return [
             (clock, "time", time),

@@ -142,8 +142,7 @@ class Switched:
 def logins_value(signed_out: list[int]) -> bytes:
     """Encode the JSON value of a logins key that lists the sessions `signed_out` as ended."""
     sessions = sorted(set(signed_out))
-    text = json.dumps({"counters": [], "signed_out": sessions})
-    return text.encode()
+    return json.dumps({"counters": [], "signed_out": sessions}).encode()
 
 
 def _with_sign_outs(earlier: KeyValue, saved: KeyValue, revision: int) -> dict[bytes, KeyValue]:
@@ -224,8 +223,7 @@ class RestoreModel:
                 is_left_alone = key.startswith(keeping.prefixes) and not key.startswith(RESERVED)
                 return is_left_alone or (keeps_leases and self._keys[key].lease in self._leases)
             case commands.Transaction(_, (), deletes):
-                deletions = (commands.Delete(key) for key in deletes)
-                return all(self._only_releases(one, keeping) for one in deletions)
+                return all(self._only_releases(commands.Delete(key), keeping) for key in deletes)
             case keyspace.Txn(_, success, failure):
                 return all(self._only_releases(one, keeping) for one in (*success, *failure))
             case _:

@@ -118,8 +118,7 @@ class Blocks:
             fragments.insert(at, fragments[at])
             self.counts["fragments_doubled"] += 1
         elif draw < 0.7:
-            previous = at - 1
-            fragments[previous], fragments[at] = fragments[at], fragments[previous]
+            fragments[at - 1], fragments[at] = fragments[at], fragments[at - 1]
             self.counts["fragments_swapped"] += 1
 
         # The kernel joins no datagram behind a short one.

@@ -353,7 +353,7 @@ class EtcdSnapshot:
         lines = []
         for text, condition in _REFUSED:
             if count := self._count(condition):
-                examples = list(islice(self._keys_where(condition), NAMES_MAXIMUM))
+                examples = islice(self._keys_where(condition), NAMES_MAXIMUM)
                 names = [shown_key(key) for key in examples]
                 if count > NAMES_MAXIMUM:
                     names.append("...")
