@@ -7,13 +7,14 @@ import inspect
 import signal
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
 from typing import Any
 
 from raftudp.client.function_task import FunctionTask, cancellation_count
 from raftudp.client.locks.async_lock import AsyncLock
 from raftudp.client.locks.held_lock import AsyncHeld, is_client_closed
 from raftudp.client.locks.leader_loop import Candidate, WrongFunction, check_function
-from raftudp.client.locks.task_keeper import AsyncLostEvent
+from raftudp.client.locks.task_keeper import AsyncLostEvent, is_awaited_by
 from raftudp.client.locks.termination import EARLIER_HANDLER_S, SigtermHandler
 
 
@@ -43,7 +44,8 @@ async def run_as_leader_async[T](
             )
 
         assert isinstance(held.lost, AsyncLostEvent), "`AsyncHeld` creates it"
-        call = FunctionTask(started, lambda: held.left_s, held.lost.is_awaited_by)
+        awaits_loss = partial(is_awaited_by, held.lost)
+        call = FunctionTask(started, lambda: held.left_s, awaits_loss)
         call.cancel_at_expiry()
         await call.wait(until=held.lost.wait())
         if call.task.cancelled() and held.lost.is_set():

@@ -128,12 +128,13 @@ class AsyncLostEvent(asyncio.Event):
             raise
         return True
 
-    def is_awaited_by(self, task: asyncio.Future[Any]) -> bool:
-        """Whether `task` learns of a loss from its own call of `wait`."""
-        return task in self._listeners
-
     async def _wait_for_loss(self) -> None:
         while not self.is_set():
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._left_s()):
                     await super().wait()
+
+
+def is_awaited_by(lost: AsyncLostEvent, task: asyncio.Future[Any]) -> bool:
+    """Whether `task` learns of a loss from its own call of `lost.wait`."""
+    return task in lost._listeners

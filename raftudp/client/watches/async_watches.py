@@ -14,7 +14,7 @@ from raftudp.client.keys.watches import WatchProgress, WatchStep
 from raftudp.client.results import Change, Value
 from raftudp.client.watches.mirror import MirrorState, OnChange
 from raftudp.client.watches.mirror_form import MirrorForm, PlainForm
-from raftudp.client.watches.watch_iterator import WatchState
+from raftudp.client.watches.watch_iterator import WatchState, timeout_of
 from raftudp.errors import ClientError
 
 RESTARTING: Final = (
@@ -234,7 +234,7 @@ class TaskMirror[K, V](MirrorState[AsyncWatch, K, V]):
 
     async def sync(self, timeout: float | None = None) -> None:
         """As `Mirror.sync`. It starts a mirror that was not started yet."""
-        timeout_s = calls.call_timeout(timeout, self._watch._timeout_s)
+        timeout_s = calls.call_timeout(timeout, timeout_of(self._watch))
         self._require_syncable()
         await self._sync(timeout_s)
 

@@ -21,7 +21,15 @@ from raftudp.client.requests import ListKeys, ReadChanges
 from raftudp.client.results import Changes, Listing
 from raftudp.client.uwsgi import call_in_workers, uwsgi_will_fork
 from raftudp.client.watches.mirror_form import NO_VALUE, MirrorForm, NoValue, PlainForm
-from raftudp.client.watches.watch_iterator import Watch, WatchState
+from raftudp.client.watches.watch_iterator import (
+    Watch,
+    WatchState,
+    ask_through,
+    client_of,
+    progress_of,
+    read_more,
+    timeout_of,
+)
 from raftudp.common.clock import boot_us, monotonic_s
 from raftudp.errors import ChangesLost, ClientError, InvalidRequest, NoAnswer, NotDone, is_passing
 from raftudp.formats.wire.forks import PerProcess, fork_count
@@ -160,7 +168,8 @@ class MirrorState[W: WatchState, K, V](NotCopied, Mapping[K, V]):
         if value is not NO_VALUE:
             return value
 
-        meant = self._form.likely_meant(wanted, self._watch._progress.prefix)
+        prefix = progress_of(self._watch).prefix
+        meant = self._form.likely_meant(wanted, prefix)
         if not self._has_warned and meant != wanted and meant in self._items:
             self._has_warned = True
             _LOG.warning("a mirror was asked for %r, which it does not have. Use %r", key, meant)
@@ -291,7 +300,7 @@ class MirrorState[W: WatchState, K, V](NotCopied, Mapping[K, V]):
     async def _read(self, timeout_s: float | None = None) -> None:
         """Read from the watch once, and apply the result. `timeout_s` replaces its timeout."""
         watch = self._watch
-        await watch._read(timeout_s)
+        await read_more(watch, timeout_s)
 
         has_changed = self._update(watch)
         if has_changed and self._on_change is not None:
@@ -304,7 +313,7 @@ class MirrorState[W: WatchState, K, V](NotCopied, Mapping[K, V]):
                 self._notifier = None
 
         if watch is self._source:
-            self._shown = watch._progress.position
+            self._shown = progress_of(watch).position
 
     def _update(self, watch: WatchState) -> bool:
         """Apply the changes that `watch` has read to the mirror, and return whether anything was
@@ -334,7 +343,8 @@ async def _current_position(probe: WatchState, timeout_s: float) -> Position:
     """Ask the leader for the current revision, and return it as a watch position that includes all
     finished writes. Raises ClientError.
     """
-    answer = await probe._ask(ListKeys(probe._progress.prefix, limit=1), timeout_s)
+    request = ListKeys(progress_of(probe).prefix, limit=1)
+    answer = await ask_through(probe, request, timeout_s)
     if isinstance(answer, ClientError):
         raise answer
     assert isinstance(answer, Listing)
@@ -353,8 +363,9 @@ async def _is_complete(
     if shown.revision >= wanted.revision:
         return True
 
-    request = ReadChanges(probe._progress.prefix, shown.cluster, shown.revision, wait_ms=0)
-    answer = await probe._ask(request, timeout_s)
+    prefix = progress_of(probe).prefix
+    request = ReadChanges(prefix, shown.cluster, shown.revision, wait_ms=0)
+    answer = await ask_through(probe, request, timeout_s)
     if not isinstance(answer, Changes) or answer.changes:
         return False  # the mirror's own watch gets these changes, or this error, too
     return answer.revision >= wanted.revision or None
@@ -394,7 +405,8 @@ class ThreadMirror[K, V](MirrorState[Watch, K, V]):
         self._starting = PerProcess(lambda: threading.Lock())  # noqa: PLW0108  # gevent replaces it
         """The lock that is held while the mirror's thread is started."""
 
-        if moves := state_of(self._watch._client).moves:
+        client = client_of(self._watch)
+        if moves := state_of(client).moves:
             moves.add_mirror(self)
         self._is_deferred = uwsgi_will_fork()
         """Whether the start of the mirror's thread is postponed, because uWSGI will fork this
@@ -486,7 +498,7 @@ class ThreadMirror[K, V](MirrorState[Watch, K, V]):
         Raises NoAnswer after `timeout`, which is the mirror's by default. Raises ClientError if the
         mirror is closed, and InvalidRequest in `on_change`.
         """
-        timeout_s = calls.call_timeout(timeout, self._watch._timeout_s)
+        timeout_s = calls.call_timeout(timeout, timeout_of(self._watch))
         self._start_here()
         self._require_syncable()
         if self._is_deferred:

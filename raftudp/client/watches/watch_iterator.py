@@ -3,6 +3,7 @@
 import copy
 import threading
 from abc import ABC, abstractmethod
+from collections.abc import Awaitable
 from typing import Self
 
 from raftudp.client import calls
@@ -227,3 +228,33 @@ class Watch(WatchState):
         finally:
             self._outcomes.remove(outcome)
         return value
+
+
+# ---- what a mirror needs of its watch: these are no methods, because users hold watches too
+
+
+def progress_of(watch: WatchState) -> WatchProgress:
+    """The watch's prefix and position, and the changes that it has read."""
+    return watch._progress
+
+
+def timeout_of(watch: WatchState) -> float:
+    """The watch's own timeout, in seconds."""
+    return watch._timeout_s
+
+
+def client_of(watch: Watch) -> ClientBase:
+    """The client that has created the watch."""
+    return watch._client
+
+
+def read_more(watch: WatchState, timeout_s: float | None) -> Awaitable[None]:
+    """Ask once for more changes. `timeout_s` replaces the watch's own timeout."""
+    return watch._read(timeout_s)
+
+
+def ask_through(
+    watch: WatchState, operation: WatchStep, timeout_s: float
+) -> Awaitable[Value | ClientError]:
+    """Submit a request, and wait for its result. Closing the watch ends the wait with an error."""
+    return watch._ask(operation, timeout_s)

@@ -125,9 +125,11 @@ class KeyspaceModel:
 
         if value is not None:
             if self._is_enabled and before:
-                created, version = before.create_revision, before.version
+                created = before.create_revision
+                version = before.version
             else:
-                created, version = revision, 0
+                created = revision
+                version = 0
             if not self._keeps_version:
                 version += 1
             self.keys[key] = KeyValue(

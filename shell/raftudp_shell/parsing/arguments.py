@@ -544,7 +544,8 @@ def _arguments_around(typed_name: str, line: str, words: Sequence[Word]) -> str:
 
     rest = ""
     if after:
-        first, last = after[0], after[-1]
+        first = after[0]
+        last = after[-1]
         rest = line[first.start : last.start] + last.raw
     return " ".join(filter(None, [*before, rest]))
 
@@ -613,7 +614,8 @@ def _without_common_options(texts: Sequence[str]) -> tuple[set[str], list[str]]:
     """Split `texts` into the names of the `COMMON_OPTIONS` among them, and the other words."""
     end = texts.index(OPTIONS_END) if OPTIONS_END in texts else len(texts)
     names = {option.name for option in COMMON_OPTIONS}
-    before_end, from_end = texts[:end], texts[end:]
+    before_end = texts[:end]
+    from_end = texts[end:]
 
     given = names.intersection(before_end)
     others = [text for text in before_end if text not in names]

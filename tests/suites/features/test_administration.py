@@ -105,7 +105,7 @@ def test_three_replicas_tolerate_one_failure() -> None:
         local.start(first)
         local.wait_until_ready()
         cut = local.leader()
-        local.partition([cut], [name for name in local.names if name != cut])
+        local.partition(cut, [name for name in local.names if name != cut])
         assert client.increment("a") == 3
         wait_until(lambda: local.leader() != cut)
         local.heal()

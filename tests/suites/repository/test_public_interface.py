@@ -28,7 +28,7 @@ def test_the_reference_page_has_each_export() -> None:
 
 
 def shown_to_users(kind: type) -> set[str]:
-    """The public names of raftudp's that an editor offers: also attributes that any method sets."""
+    """The public names that raftudp gives a class, and the attributes that its methods set."""
     names: set[str] = set()
     for base in kind.__mro__:
         if not base.__module__.startswith("raftudp."):
@@ -39,6 +39,19 @@ def shown_to_users(kind: type) -> set[str]:
             match node:
                 case ast.Attribute(value=ast.Name("self"), ctx=ast.Store()):
                     names.add(node.attr)
+    return {name for name in names if not name.startswith("_")} - set(dir(Exception))
+
+
+def set_by_functions(kind: type) -> set[str]:
+    """The public attributes that the functions in the file of a class set on any object."""
+    source = inspect.getsource(inspect.getmodule(kind))
+    functions = [one for one in ast.parse(source).body if isinstance(one, api_reference.Function)]
+
+    names: set[str] = set()
+    for function in functions:
+        for node in ast.walk(function):
+            if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store):
+                names.add(node.attr)
     return {name for name in names if not name.startswith("_")} - set(dir(Exception))
 
 
@@ -65,7 +78,7 @@ def test_an_exported_class_shows_only_what_the_manual_documents() -> None:
     undocumented = [
         f"{kind.__name__}.{member}"
         for kind in classes
-        for member in shown_to_users(kind) - documented(kind)
+        for member in (shown_to_users(kind) | set_by_functions(kind)) - documented(kind)
     ]
 
     assert {"token", "lost", "check"} <= shown_to_users(raftudp.Held)

@@ -18,7 +18,7 @@ from tests.suites.integration.scripted_servers import KEY, ScriptedServers
 
 PROGRAM = """
 import asyncio, contextlib, os, signal, threading
-from raftudp import AsyncClient, Client
+from raftudp import AsyncClient, Client, LockLost
 from raftudp.client.locks import async_leader, termination
 
 def kill(*_):  # as the handlers of coverage and ddtrace do
@@ -34,7 +34,10 @@ def work(held):
     print("leads", flush=True)
     while not held.lost.wait(0.01):
         pass
-    print("stopped", flush=True)
+    try:
+        held.check()
+    except LockLost:
+        print("stopped", flush=True)
 
 def wait_for_handler(held):
     termination.EARLIER_HANDLER_S = 0.05

@@ -143,7 +143,7 @@ def test_a_blocking_program_watches_without_asyncio(silent_server: str) -> None:
     program = """
 import sys
 from raftudp import Client, Mirror, Watch
-with Client(sys.argv[1]) as client, client.watch(), client.mirror(wait=False):
+with Client(sys.argv[1], timeout=0.1) as client, client.watch(), client.mirror(wait=False):
     assert "asyncio" not in sys.modules
 """
     subprocess.run([sys.executable, "-c", program, silent_server], check=True)
