@@ -17,9 +17,8 @@ def split_servers(text: str) -> list[ListedServer]:
     """Split a list whose items are `HOST:PORT` or `NAME=HOST:PORT`. The order is kept."""
     servers = []
     for item in split_list(text):
-        before, equals, address = item.rpartition("=")
-        name = before if equals else None
-        servers.append(ListedServer(name, address))
+        name, equals, address = item.rpartition("=")
+        servers.append(ListedServer(name if equals else None, address))
     return servers
 
 
