@@ -64,8 +64,12 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)
 def pytest_xdist_auto_num_workers() -> Generator[None, int, int]:
-    """In a container, `--numprocesses auto` alone would count the processors of the host."""
-    return min((yield), workers_maximum())
+    """One worker more than there are processors, because some tests wait for real processes.
+
+    In a container, `--numprocesses auto` alone would count the processors of the host.
+    """
+    processors = yield
+    return min(processors + 1, workers_maximum())
 
 
 @pytest.fixture(scope="module", autouse=True)
