@@ -15,10 +15,12 @@ from raftudp.gateways.http.app import ROUTES
 from raftudp.gateways.http.local_gateway import LocalGateway
 from tests.child_programs import run_program
 from tests.suites.integration.http_gateway.callers import Http, until
+from tests.suites.integration.http_gateway.notes import Notes
 from tests.suites.integration.replicas import free_ports
 from tests.suites.manual import DOCS, block
 
-pytestmark = pytest.mark.local_cluster(replicas=1)
+# Without a state machine, the routes for its commands and queries answer with 503.
+pytestmark = pytest.mark.local_cluster(replicas=1, machine=f"{Notes.__module__}:Notes")
 CHECKS = (
     "not_a_server_error,status_code_conformance,content_type_conformance,"
     "response_headers_conformance,response_schema_conformance,unsupported_method"
